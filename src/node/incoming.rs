@@ -357,6 +357,7 @@ impl IncomingRows {
             if batch.pushes.is_empty() {
                 break;
             }
+            shard.quorums.reports().cancel_withdrawn_reviews(batch);
             let has_repeats = shard.repeats.has_any(id);
             let mut rows = Vec::new();
             for one in batch.pushes.iter_mut().take_while(|_| has_repeats) {

@@ -434,7 +434,7 @@ impl Node {
             PeerMessage::RanFor(asker, forward, reply) => {
                 coordinator.keep_report(call, from, asker, forward, reply)
             }
-            PeerMessage::Withdrawn(forward) => coordinator.pass_report_on(call, from, forward),
+            PeerMessage::Withdrawn(forward) => coordinator.note_withdrawal(call, from, forward),
             PeerMessage::Forwarded(forward, reply) => {
                 let answer = reply.map(|reply| *reply).ok_or(None);
                 coordinator.owner_answered(call, Some(from), forward, answer);

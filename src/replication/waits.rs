@@ -63,6 +63,11 @@ impl<P> QuorumWait<P> {
         &self.payload
     }
 
+    /// When the wait began.
+    pub fn since(&self) -> Instant {
+        self.since
+    }
+
     /// When the last replica answered, or else when the wait began.
     pub fn last_answer(&self) -> Instant {
         self.last_answer
@@ -223,10 +228,10 @@ impl<P> QuorumTracker<P> {
 
     /// The waiting requests that `peer` has not answered, with their ids. The peer may not have
     /// been asked.
-    pub fn unanswered_by(&self, peer: NodeId) -> impl Iterator<Item = (u64, &P)> {
+    pub fn unanswered_by(&self, peer: NodeId) -> impl Iterator<Item = (u64, &QuorumWait<P>)> {
         let waiting = self.waiting.iter();
         let silent = waiting.filter(move |(_, waiting)| !waiting.has_answer_of(peer));
-        silent.map(|(id, waiting)| (*id, &waiting.payload))
+        silent.map(|(id, waiting)| (*id, waiting))
     }
 
     /// A new id, also for messages whose answer is not awaited.

@@ -228,4 +228,6 @@ pub enum InjectedFault {
     AskIsolatedOwners,
     /// N117: owners get no more time when most of them answer slowly (R85).
     IgnoreCongestion,
+    /// N118: the referee orders the first run of a withdrawn write by its arrival (R86).
+    ReviewWithdrawnRuns,
 }

@@ -42,11 +42,15 @@ impl Coordinator {
         }
     }
 
-    /// Tells an asker that a write which it has withdrawn has run, if this node has that report.
-    pub(crate) fn pass_report_on(&self, call: &mut Call<'_>, asker: NodeId, forward: ForwardId) {
-        let shard = self.copies.known(forward.partition);
-        if let Some(reply) = shard.and_then(|shard| find_report(&mut shard.lock(), asker, forward))
-        {
+    /// An asker has withdrawn a write. Tells that asker that the write has run, if this node has the report.
+    pub(crate) fn note_withdrawal(&self, call: &mut Call<'_>, asker: NodeId, forward: ForwardId) {
+        let Some(mut shard) = self.copies.known(forward.partition).map(Ordered::lock) else {
+            return;
+        };
+        if !self.copies.breaks(InjectedFault::ReviewWithdrawnRuns) {
+            (shard.quorums.reports()).note_withdrawal(call.now().mono, asker, forward);
+        }
+        if let Some(reply) = find_report(&mut shard, asker, forward) {
             call.send(asker, PeerMessage::Ran(forward, reply));
         }
     }

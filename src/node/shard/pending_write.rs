@@ -118,7 +118,7 @@ pub(crate) enum KeptWrite {
 impl KeptWrite {
     /// The message for a replica that may have missed the first one. The other parts of an `MSET` wait in
     /// other shards, so the replica is asked to fetch such a write: reads then wait for all parts.
-    pub(super) fn message_again(&self, id: u64) -> PeerMessage {
+    pub(super) fn message_again(&self, id: u64, may_be_withdrawn: bool) -> PeerMessage {
         match self {
             Self::Push(push, durability, _)
                 if (push.versions.get(push.dot)).is_some_and(|own| own.hlc.is_of_bundle()) =>
@@ -135,6 +135,12 @@ impl KeptWrite {
                     *durability,
                 )
                 .message(id)
+            }
+            // Another owner may have answered the request, so later writes must not lose to it (R86).
+            Self::Push(push, durability, review)
+                if may_be_withdrawn && !matches!(review, Review::Repeat(_)) =>
+            {
+                Self::Push(push.clone(), *durability, Review::None).message(id)
             }
             _ => self.message(id),
         }

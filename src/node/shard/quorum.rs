@@ -10,9 +10,9 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, ConsistencyLevel, Durability, Effect, Overlap, PeerMessage, QuestionId, QuorumGoal,
-    QuorumResult, QuorumTracker, Reply, ReplyTo, RequestError, Review, View, WaitingWriter, Within,
-    WriteWait, bundled,
+    Call, ConsistencyLevel, Durability, Effect, LATE_AFTER, Overlap, PeerMessage, QuestionId,
+    QuorumGoal, QuorumResult, QuorumTracker, Reply, ReplyTo, RequestError, Review, View,
+    WaitingWriter, Within, WriteWait, bundled,
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::Push;
@@ -252,9 +252,16 @@ impl Quorums {
     /// already, and its answers count once.
     pub(crate) fn send_again(&self, call: &mut Call<'_>, view: &View, peer: NodeId) {
         let unanswered = Vec::from_iter(self.writes.unanswered_by(peer));
-        for of_request in unanswered.chunk_by(|one, next| one.1.part_of.is_with(&next.1.part_of)) {
-            let messages = (of_request.iter())
-                .filter_map(|(id, writing)| Some(writing.kept_for(view, peer)?.message_again(*id)));
+        let now = call.now().mono;
+        for of_request in unanswered
+            .chunk_by(|(_, one), (_, next)| one.payload().part_of.is_with(&next.payload().part_of))
+        {
+            let messages = of_request.iter().filter_map(|(id, wait)| {
+                let may_be_withdrawn = wait.payload().part_of.asker().is_some()
+                    && now.since(wait.since()) >= LATE_AFTER
+                    && !self.leases.breaks(InjectedFault::ReviewWithdrawnRuns);
+                Some((wait.payload().kept_for(view, peer)?).message_again(*id, may_be_withdrawn))
+            });
             let sends = Vec::from_iter(messages.map(|message| Effect::Send { to: peer, message }));
             call.extend(if sends.len() > 1 {
                 bundled(sends)
@@ -262,7 +269,8 @@ impl Quorums {
                 sends
             });
         }
-        for (_, gathering) in self.reads.unanswered_by(peer) {
+        for (_, wait) in self.reads.unanswered_by(peer) {
+            let gathering = wait.payload();
             if view
                 .group(gathering.partition)
                 .at(gathering.level)

@@ -4,10 +4,13 @@
 //! So every owner keeps a copy. Without one the write would run again, after a worker has taken its
 //! member or a client has deleted its key.
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
-use netdb_replication::{Asker, ForwardId, PeerMessage, Reply};
+use netdb_core::object::shared_key_of;
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Asker, ForwardId, PeerMessage, Reply, Review};
 
+use super::push_batch::PushBatch;
 use super::recent::RecentWrites;
 use super::task::Task;
 
@@ -22,7 +25,11 @@ struct KeptReport {
 
 /// The latest reports of each owner, for one shard. The write of a forgotten report runs again.
 #[derive(Default)]
-pub(crate) struct KeptReports(RecentWrites<KeptReport>);
+pub(crate) struct KeptReports {
+    reports: RecentWrites<KeptReport>,
+    /// For each asker, the partitions and epochs of the attempts that it has withdrawn.
+    withdrawals: RecentWrites<(PartitionId, Option<u64>)>,
+}
 
 impl KeptReports {
     /// Tells the asker and the other owners that this node has run a write, if the asker may withdraw it.
@@ -50,7 +57,7 @@ impl KeptReports {
         forward: ForwardId,
         reply: Box<Reply>,
     ) {
-        self.0.add(
+        self.reports.add(
             came,
             owner,
             KeptReport {
@@ -70,7 +77,7 @@ impl KeptReports {
         is_here: impl Fn(&Reply) -> bool,
     ) -> Option<Box<Reply>> {
         let runs = self
-            .0
+            .reports
             .iter()
             .filter(|one| (one.asker, one.forward.id) == (asker, forward.id));
         let best = runs.min_by_key(|one| (!is_here(&one.reply), one.forward.epoch))?;
@@ -80,12 +87,45 @@ impl KeptReports {
     /// Whether an owner has run an earlier attempt of a forwarded write.
     pub(super) fn has_earlier_run(&self, asker: Asker) -> bool {
         let Asker { node, forward } = asker;
-        self.0.iter().any(|one| {
+        self.reports.iter().any(|one| {
             (one.asker, one.forward.id) == (node, forward.id) && one.forward.epoch < forward.epoch
         })
     }
 
+    pub(crate) fn note_withdrawal(&mut self, now: Instant, asker: NodeId, forward: ForwardId) {
+        if !self.is_withdrawn(asker, forward) {
+            (self.withdrawals).add(now, asker, (forward.partition, forward.epoch));
+        }
+    }
+
+    fn is_withdrawn(&self, asker: NodeId, forward: ForwardId) -> bool {
+        (self.withdrawals.of(asker))
+            .is_some_and(|all| all.contains(&(forward.partition, forward.epoch)))
+    }
+
+    /// Cancels the reviews of the pushes that withdrawn attempts have made (R86). Another owner may have
+    /// answered such a request, so writes that arrived earlier may be later ones.
+    pub(crate) fn cancel_withdrawn_reviews(&self, batch: &mut PushBatch) {
+        let id = batch.partition;
+        if !self.withdrawals.iter().any(|(of, _)| *of == id) {
+            return;
+        }
+        let withdrawn = (self.reports.of(batch.from).into_iter().flatten())
+            .filter(|one| one.forward.partition == id && self.is_withdrawn(one.asker, one.forward));
+        let last_dots = DotSet::from_iter(withdrawn.filter_map(|one| one.reply.dot()));
+        // A report names only the last push of its request. The other pushes have the same key.
+        let mut key = None;
+        for one in batch.pushes.iter_mut().rev() {
+            key = Some(shared_key_of(&one.push.key))
+                .filter(|own| last_dots.contains(one.push.dot) || key.as_ref() == Some(own));
+            if key.is_some() {
+                one.review = Review::None;
+            }
+        }
+    }
+
     pub(crate) fn forget_old(&mut self, now: Instant) {
-        self.0.forget_old(now);
+        self.reports.forget_old(now);
+        self.withdrawals.forget_old(now);
     }
 }

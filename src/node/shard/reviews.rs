@@ -31,7 +31,8 @@ impl<'a> RequestReviews<'a> {
         done: &Reply,
     ) -> Self {
         let review = match (places, done, &task.withdrawn) {
-            (None, ..) => Review::None,
+            // A deletion that has found only popped items counts as earlier than any other write.
+            (None, ..) | (_, Reply::Deleted(None), _) => Review::None,
             (Some([]), Reply::Altered(_), _) => Review::Removal,
             (_, Reply::Deleted(_), _) => Review::Deletion,
             _ if task.is_deletion => Review::Deletion,

@@ -11,7 +11,9 @@ use netdb_store::InjectedFault;
 
 use super::{FAULTS, Failing, INVARIANT, PROMPT, rows_are_lost};
 use crate::canaries::{FAILOVER_MS, Played, notices, play, sharded, with};
-use crate::clients::pool::Command::{Add, Del, Get, Incr, Push, Remove, Set};
+use crate::clients::pool::Command::{
+    self, Add, Del, Get, Incr, IsMember, Length, Push, PushInScript, Remove, Set,
+};
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault};
 use crate::world::World;
@@ -589,5 +591,57 @@ fn a_repeated_write_does_not_lose_its_count_to_its_own_first_run() {
             world.demand(INVARIANT, is_counted)
         };
         play("own-first-run", sharded(), story).expect("it holds");
+    }
+}
+
+/// An owner makes a deletion and stalls. A second owner repeats the deletion, a client writes the key again,
+/// and then the first run reaches the referee: in its old stream, or sent again on a new one.
+fn write_after_a_repeated_deletion(
+    world: &mut World,
+    [first, deletion, later, read]: [Command; 4],
+    is_sent_again: bool,
+) -> Played {
+    let [owner, second, third, outsider] = world.warm_up_sharded()?;
+    world.command(second, Del)?;
+    world.command(second, first)?;
+    let (checked, length) = (world.pool.checked, Duration::from_secs(5));
+    if is_sent_again {
+        world.net.leak = writes_stay_on(owner);
+    } else {
+        world.cut_off(owner);
+        (world.net.one_way, world.net.stalled) = (true, Some(Vec::new()));
+    }
+    world.send_to_pool(0, &[(outsider, deletion)]);
+    world.pass(5)?;
+    world.step(Fault::Pause {
+        node: owner,
+        length,
+    });
+    (world.net.leak, world.net.side) = Default::default();
+    while world.is_pool_client_waiting(0) {
+        world.pass(1)?;
+    }
+    world.command(third, later)?;
+    world.pass(3_000)?;
+    world.resume_streams();
+    world.pass(5_000)?;
+    world.command(second, read)?;
+    assert_eq!(world.pool.checked, checked + 3, "a command was excused");
+    Ok(())
+}
+
+#[test]
+fn the_first_run_of_a_repeated_deletion_must_not_remove_a_later_write() {
+    for (commands, is_sent_again) in [
+        ([Set(1), Del, Set(2), Get], true),
+        ([Set(1), Del, Incr, Get], false),
+        ([Add, Remove, Add, IsMember], true),
+        ([Add, Del, Add, IsMember], false),
+        ([Push, Del, PushInScript, Length], false),
+    ] {
+        let profiles = with(InjectedFault::ReviewWithdrawnRuns, sharded());
+        notices(INVARIANT, profiles, |world| {
+            write_after_a_repeated_deletion(world, commands, is_sent_again)
+        });
     }
 }

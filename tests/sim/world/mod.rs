@@ -535,7 +535,7 @@ impl World {
             return frame;
         };
         let of = push.partition;
-        if self.rng.random_bool(0.5) {
+        if self.net.resumed_at == Some(self.now) || self.rng.random_bool(0.5) {
             return frame;
         }
         let is_with_it = |event: &mut Event| match event {

@@ -14,7 +14,7 @@ use crate::world::node::Host;
 use crate::world::{Event, World};
 
 /// A broken stream is detected after about this long without a byte.
-const LINK_DEADLINE: Duration = Duration::from_millis(1_750);
+pub const LINK_DEADLINE: Duration = Duration::from_millis(1_750);
 
 /// A missing stream is dialled again this often.
 pub const LINK_RETRY: Duration = Duration::from_millis(400);
@@ -37,6 +37,10 @@ pub struct Net {
     pub leak: Option<Leak>,
     /// A node that gets pushes so much later than other messages.
     pub late_pushes_to: Option<(usize, Duration)>,
+    /// While streams stall, the messages that do not pass, each with its sender and its receiver.
+    pub stalled: Option<Vec<(usize, usize, PeerMessage)>>,
+    /// When stalled streams last went on. Their messages arrive in order.
+    pub resumed_at: Option<Duration>,
     /// The time for which each message waits in its stream, as in an overloaded cluster.
     pub backlog: Duration,
     /// A region whose nodes do not start before the calm.
@@ -126,6 +130,11 @@ impl World {
         {
             return;
         }
+        if !self.net.passes(from, target)
+            && let Some(stalled) = &mut self.net.stalled
+        {
+            return stalled.push((from, target, message));
+        }
         let is_far = !self.plan.profile.round_trip(from, target).is_zero();
         self.net.far_pushes += usize::from(is_far && is_push);
         let sender = self.nodes[from].id;
@@ -164,6 +173,17 @@ impl World {
                 message,
             };
             self.schedule(delay, event);
+        }
+    }
+
+    /// Delivers what has waited in stalled streams, one stream after another.
+    pub fn resume_streams(&mut self) {
+        let mut stalled = self.net.stalled.take().unwrap_or_default();
+        stalled.sort_by_key(|(from, ..)| *from);
+        self.net.resumed_at = Some(self.now);
+        for (from, to, message) in stalled {
+            let from = self.nodes[from].id;
+            self.schedule(Duration::ZERO, Event::Message { to, from, message });
         }
     }
 

@@ -9,6 +9,7 @@ use rand::RngExt;
 use crate::clients::pool::Command;
 use crate::plan::{Disk, Draw, FORMED, Fault};
 use crate::world::faults::LEAVE_WAIT;
+use crate::world::net::LINK_DEADLINE;
 use crate::world::node::Host;
 use crate::world::{Event, World};
 
@@ -42,12 +43,14 @@ pub enum Strike {
     CutOffExcept(usize),
     /// The node's streams are replaced at once, as after a reset by a firewall.
     Reset,
+    /// All links are cut, or the one to this node, but so briefly that the streams go on and lose nothing.
+    Stall(Option<usize>),
 }
 
 impl Draw<'_> {
     /// Draws strikes that do not overlap, and the clients that meet them.
     pub fn strikes(&mut self) {
-        use Strike::{CutFrom, CutOff, CutOffExcept, Kill, Pause, Reset, Stop};
+        use Strike::{CutFrom, CutOff, CutOffExcept, Kill, Pause, Reset, Stall, Stop};
         let (moment, mut at) = (Duration::from_millis(30), FORMED);
         while at + LENGTH_MAX + RECOVERY < self.profile.weather {
             let (node, count) = (self.node(), self.profile.nodes);
@@ -61,11 +64,14 @@ impl Draw<'_> {
                 CutFrom(peer),
                 CutOffExcept(peer),
                 Reset,
+                Stall(None),
+                Stall(Some(peer)),
             ];
             let strike = kinds[self.rng.random_range(0..kinds.len())];
             let length = match strike {
                 Reset => Duration::ZERO,
                 Stop => self.between(LEAVE_WAIT + moment, LENGTH_MAX),
+                Stall(_) => self.between(moment, LINK_DEADLINE),
                 _ => self.between(moment, LENGTH_MAX),
             };
             let (end, fault) = (
@@ -154,6 +160,10 @@ impl World {
                 self.net.bridge = Some(peer);
             }
             Strike::Reset => {}
+            Strike::Stall(peer) => {
+                self.net.stalled = Some(Vec::new());
+                return self.strike(node, peer.map_or(Strike::CutOff, Strike::CutFrom), length);
+            }
         }
         self.net.struck_at = self.now;
         let struck = Some((strike, self.now + length + RECOVERY));
@@ -184,6 +194,9 @@ impl World {
             _ => 0..self.nodes.len(),
         };
         (self.net.cut, self.net.side) = Default::default();
+        if self.net.stalled.is_some() {
+            return self.resume_streams();
+        }
         let bridge = self.net.bridge.take();
         self.replace_streams(
             node,

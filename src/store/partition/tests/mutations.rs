@@ -99,6 +99,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ForgetCounts
         | InjectedFault::AskIsolatedOwners
         | InjectedFault::IgnoreCongestion
+        | InjectedFault::ReviewWithdrawnRuns
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
