@@ -3,7 +3,7 @@
 
 For each type it takes every pair of the commands below, on a key that exists and on one that does not.
 It runs both orders through one connection, and then sends the pair to two nodes at once, many times.
-The two replies and the data on all nodes must be those of one order. The four differences from Redis
+The two replies and the data on all nodes must be those of one order. Two differences from Redis
 in docs/reference/concurrent-writes.md are printed and counted, but do not fail the run.
 
 Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
@@ -137,16 +137,13 @@ def overlaps(clients, before, pair, rounds):
     return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
 
 
-def is_known(before, pair, end, right):
+def is_known(pair, end, right):
     """Whether the manual names this difference from Redis."""
     names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
     has_right_data = any(end[1] == state for _, state in right)
-    deletes = any(command in ("DEL K", "SET K V", "EXPIRE K 0") for command in pair)
-    is_of_reply = bool(names & {"LPUSH", "RPUSH"}) and deletes or names == {"EXPIRE", "RENAME"}
-    is_of_reply |= names == {"DEL", "ZADD"} and len(before) > LARGE
     # The second key is missing at first, so no deletion of it reaches the primary.
     misses_new_key = "DEL K L" in pair and bool(names & {"COPY", "MSET", "MSETNX", "RENAME"})
-    return misses_new_key or is_of_reply and has_right_data
+    return misses_new_key or names == {"EXPIRE", "RENAME"} and has_right_data
 
 
 def beside_script(clients, others, before, pair):
@@ -179,7 +176,7 @@ def check_pairs(client, types, what, pairs, run):
         for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K")):
             right = orders(client, before, pair)
             for end, times in Counter(run(before, pair)).items():
-                verdict = "right" if end in right else "known" if is_known(before, pair, end, right) else "WRONG"
+                verdict = "right" if end in right else "known" if is_known(pair, end, right) else "WRONG"
                 counts[verdict] += times
                 if verdict != "right":
                     print(f"{verdict}, {times} times: {before:.40}; {' | '.join(pair)}: {end!s:.200}", flush=True)

@@ -429,7 +429,12 @@ impl IncomingRows {
         let Some(here) = shard.partitions.get_mut(&partition) else {
             return;
         };
-        let (wall_ms, mut arrivals) = (call.now().wall_ms, Arrivals::note(here, pushes));
+        let Now {
+            mono: now, wall_ms, ..
+        } = call.now();
+        let mut arrivals = Arrivals::note(here, pushes, || {
+            self.is_current(partition, now) && !self.copies.breaks(InjectedFault::KeepCountedItems)
+        });
         let writes = pushes.iter().map(|one| &*one.push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
         let is_behind = here.is_behind();
@@ -473,7 +478,7 @@ impl IncomingRows {
             }
             is_judged |= overlap.meet_remaining_elements(&view, copy).is_ok()
                 && !overlap.losers().is_empty();
-            let (now, dot) = (call.now().mono, overlap.push().dot);
+            let dot = overlap.push().dot;
             if overlap.count().is_some() && !is_drafting {
                 shard
                     .verdicts
@@ -515,6 +520,14 @@ impl IncomingRows {
         verdict.is_some()
     }
 
+    /// Whether the copy of a partition has all writes that have been acknowledged.
+    fn is_current(&self, id: PartitionId, now: Instant) -> bool {
+        let leases = self.copies.leases();
+        self.copies.current_view().group(id).is_owner
+            && !leases.is_isolated(Some(id))
+            && leases.is_current(Some(id), now)
+    }
+
     /// The lengths that correct the replies to pushes, each with the index of its push, the last one first.
     fn lengths_after(
         &self,
@@ -525,16 +538,13 @@ impl IncomingRows {
     ) -> Vec<(usize, u64)> {
         let asks = |one: &ReceivedPush| one.review == Review::Length;
         let is_asked = pushes.iter().any(asks)
-            && !copy.is_removing()
+            && (!copy.is_removing() || copy.hides_removal())
             && !self.copies.breaks(InjectedFault::LeaveOverlaps);
         let Some(last) = pushes.last().filter(|_| is_asked) else {
             return Vec::new();
         };
         let view = self.copies.current_view();
-        let (leases, id) = (self.copies.leases(), copy.id());
-        let is_current = view.group(id).is_owner
-            && !leases.is_isolated(Some(id))
-            && leases.is_current(Some(id), now.mono);
+        let is_current = self.is_current(copy.id(), now.mono);
         let mut lengths = ListLengths::after(&last.push, copy, &view, now.wall_ms, is_current);
         let all = pushes.iter().zip(applied).enumerate().rev();
         Vec::from_iter(all.filter_map(|(at, (one, applied))| {

@@ -401,15 +401,18 @@ impl Overlap {
         Ok(())
     }
 
-    /// A row in the range of this deletion has these concurrent versions. A write that has found its field
-    /// or member present is ordered before the deletion, as if that row had got a push of its own.
-    pub fn meet_in_range(&mut self, view: &View, versions: &Versions) {
+    /// An element that gets no push of this deletion has these concurrent versions. A write whose reply may
+    /// count deleted elements is ordered before the deletion.
+    pub fn meet_concurrent_element(&mut self, view: &View, versions: &Versions) {
+        let kinds = [CollectionKind::List, CollectionKind::SortedSet];
+        let is_ordered = kinds.iter().any(|kind| kind.is_of(&self.push.key));
         let is_open = self.emptied_collection().is_some() && versions.claims().next().is_none();
         for (dot, version) in versions.iter().filter(|_| is_open) {
-            if version.added.is_some()
+            if (is_ordered || version.added.is_some())
                 && !self.push.context.contains(dot)
                 && !is_of_far_member(view, dot)
             {
+                self.deletes_other_rows |= is_ordered;
                 self.delete(dot, version);
             }
         }

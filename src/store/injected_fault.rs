@@ -230,4 +230,6 @@ pub enum InjectedFault {
     IgnoreCongestion,
     /// N118: the referee orders the first run of a withdrawn write by its arrival (R86).
     ReviewWithdrawnRuns,
+    /// N119: a deletion leaves the items whose pushes have counted the deleted ones (R57).
+    KeepCountedItems,
 }

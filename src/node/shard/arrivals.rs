@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use netdb_core::object::{Row, shared_key_of};
+use netdb_core::object::{CollectionKind, Row, shared_key_of};
 use netdb_replication::{ELEMENTS_MAX, Overlap, Review, View};
+use netdb_store::exchange::Push;
 use netdb_store::{Partition, PushArrival};
 
 use super::push_batch::ReceivedPush;
@@ -15,21 +16,24 @@ pub(crate) struct Arrivals {
     found: Vec<(usize, PushArrival)>,
     /// For each row with overlapping writes, whether the last compared push has left a value.
     left: BTreeMap<Bytes, bool>,
-    /// By the row of a deletion's last push, the rows that concurrent writes keep in its range.
+    /// By the row of a deletion's last push, the concurrent elements that get no push of that deletion.
     kept: BTreeMap<Bytes, Vec<Row>>,
 }
 
 impl Arrivals {
-    pub(crate) fn note(copy: &mut Partition, pushes: &[ReceivedPush]) -> Self {
+    /// `is_current` tells whether the copy has all acknowledged writes.
+    pub(crate) fn note(
+        copy: &mut Partition,
+        pushes: &[ReceivedPush],
+        is_current: impl Fn() -> bool,
+    ) -> Self {
         let (mut found, left, mut kept) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
         let reviewed = (pushes.iter().enumerate()).filter(|(_, one)| one.review != Review::None);
         for (at, ReceivedPush { push, review, .. }) in reviewed.rev() {
             if *review == Review::DeletionEnd {
                 copy.note_deletion(&shared_key_of(&push.key));
-                kept.extend(
-                    copy.is_removing()
-                        .then(|| (push.key.clone(), copy.kept_in_range(push, ELEMENTS_MAX))),
-                );
+                let rows = concurrent_rows(copy, push, &is_current);
+                kept.extend((!rows.is_empty()).then(|| (push.key.clone(), rows)));
             }
             match copy.note_arrival(push) {
                 PushArrival::Alone => {}
@@ -55,7 +59,7 @@ impl Arrivals {
         wall_ms: u64,
     ) {
         for row in self.kept.remove(&overlap.push().key).unwrap_or_default() {
-            overlap.meet_in_range(view, &row.versions);
+            overlap.meet_concurrent_element(view, &row.versions);
         }
         let push = overlap.push();
         let (before, deletes) = (self.left.get(&push.key).copied(), push.versions.is_empty());
@@ -75,5 +79,22 @@ impl Arrivals {
         if let Some(is_there) = overlap.leaves_value() {
             self.left.insert(overlap.push().key.clone(), is_there);
         }
+    }
+}
+
+/// The rows whose writers may have counted the elements of the deletion that `push` ends.
+///
+/// The version of a field or of a set's member tells whether its writer has found it present. Items and
+/// scores do not, so they are ordered before the deletion only if that cannot have been acknowledged yet.
+fn concurrent_rows(copy: &Partition, push: &Push, is_current: impl Fn() -> bool) -> Vec<Row> {
+    let is_ordered = CollectionKind::List.is_of(&push.key)
+        || CollectionKind::SortedSet.is_of(&push.key) && copy.is_removing();
+    if !is_ordered {
+        copy.kept_in_range(push, ELEMENTS_MAX)
+    } else if is_current() {
+        // The rows of the deletion itself are still there.
+        copy.concurrent_elements(push, 2 * ELEMENTS_MAX)
+    } else {
+        Vec::new()
     }
 }

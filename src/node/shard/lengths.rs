@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use netdb_core::clock::{ActorId, Dot};
-use netdb_core::object::{CollectionKind, Name, key_of};
+use netdb_core::object::{CollectionKind, Name, shared_key_of};
 use netdb_replication::{Review, View};
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
@@ -45,10 +45,12 @@ impl<'a> ListLengths<'a> {
     pub(crate) fn visit(&mut self, push: &'a Push, review: Review, is_new: bool) -> Option<u64> {
         let list = Name::collection_of(&push.key).filter(|of| CollectionKind::List.is_of(of))?;
         let (copy, wall_ms) = (self.copy, self.wall_ms);
-        let length = self
-            .lengths
-            .entry(list)
-            .or_insert_with(|| copy.list_length(&key_of(&push.key), wall_ms).ok());
+        let length = self.lengths.entry(list).or_insert_with(|| {
+            // Redis would refuse a push after a `SET`, so the push counts as the earlier write.
+            let key = shared_key_of(&push.key);
+            let has_value = copy.value_of(&key, wall_ms).ok()?.is_some();
+            copy.list_length(&key, wall_ms).ok().filter(|_| !has_value)
+        });
         let here = length.filter(|length| is_new && !push.versions.is_empty() && *length > 0);
         *length = here.map(|length| length - 1);
         // The primary applies each decision before its reply, and the writes of other regions only merge.

@@ -122,6 +122,19 @@ fn the_length_after_a_push_must_count_the_pending_decisions() {
     }
 }
 
+#[test]
+fn a_deletion_must_take_the_item_of_a_push_that_has_counted_the_list() {
+    for node in [0, 1] {
+        let calls = [(node, Push), (2, Del)];
+        notices_in_rounds(
+            InjectedFault::KeepCountedItems,
+            Push,
+            &calls,
+            Duration::from_micros(5),
+        );
+    }
+}
+
 /// A `SET` and the referee's `EXPIRE` overlap. The node of the `SET` shows the old value until the referee
 /// has removed it, and gets a second `EXPIRE` meanwhile.
 #[test]

@@ -1,5 +1,6 @@
 //! Detects pushed writes that are concurrent with other writes of their row.
 
+use netdb_core::clock::Dot;
 use netdb_core::object::{Name, Row};
 
 use crate::exchange::Push;
@@ -39,6 +40,24 @@ impl Partition {
             }
             _ => PushArrival::Alone,
         }
+    }
+
+    /// Among the first `count` rows of a push's collection, those whose writers had not seen that push and
+    /// that have a version which the push has not seen. Call this before the push is applied.
+    pub fn concurrent_elements(&self, push: &Push, count: usize) -> Vec<Row> {
+        let has_unseen = |(actor, n): (_, u64)| !push.context.contains(Dot { actor, n });
+        let collection = Name::collection_of(&push.key).filter(|_| {
+            !self.clock.contains(push.dot) && self.clock.base_vector().iter().any(has_unseen)
+        });
+        let names = collection.and_then(|of| self.row_names(of, Some(of), count).ok());
+        let rows = names
+            .iter()
+            .flatten()
+            .filter_map(|name| self.row(name).ok());
+        Vec::from_iter(rows.filter(|row| {
+            row.known(push.dot.actor) < push.dot.n
+                && row.versions.dots().any(|dot| !push.context.contains(dot))
+        }))
     }
 
     /// The rows that concurrent writes keep in the range which `push` is about to complete. Returns no row

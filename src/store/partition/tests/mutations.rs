@@ -100,6 +100,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::AskIsolatedOwners
         | InjectedFault::IgnoreCongestion
         | InjectedFault::ReviewWithdrawnRuns
+        | InjectedFault::KeepCountedItems
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
