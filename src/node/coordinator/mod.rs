@@ -327,7 +327,7 @@ impl Coordinator {
     }
 
     /// The referee of this region, if it is to run a client's rewrite in place of this node (R79). The
-    /// row has several versions, and the one that it shows may be a loser whose removal is on its way.
+    /// row has concurrent writes, and the shown version may be a loser whose removal is on its way.
     fn referee_for(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> Option<NodeId> {
         let (view, id, leases) = (task.view, task.partition, self.copies.leases());
         if !request.rewrites()
@@ -338,14 +338,11 @@ impl Coordinator {
         {
             return None;
         }
-        let versions = shard
-            .partition(id)?
-            .versions(&value_row(request.key()?.clone()))
-            .ok()?;
+        let (copy, row) = (shard.partition(id)?, value_row(request.key()?.clone()));
         let referee = view
             .referee(id)
             .filter(|id| *id != view.me && leases.is_timely(*id));
-        referee.filter(|_| versions.len() > 1)
+        referee.filter(|_| copy.has_contested_version(&row))
     }
 
     /// Whether a write that could merge should rather be decided: a majority can be reached, none of it

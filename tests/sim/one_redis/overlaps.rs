@@ -135,10 +135,15 @@ fn a_deletion_must_take_the_item_of_a_push_that_has_counted_the_list() {
     }
 }
 
-/// A `SET` and the referee's `EXPIRE` overlap. The node of the `SET` shows the old value until the referee
-/// has removed it, and gets a second `EXPIRE` meanwhile.
 #[test]
-fn only_the_referee_of_a_region_may_rewrite_a_value_with_siblings() {
+fn only_the_referee_of_a_region_may_rewrite_a_value_with_concurrent_writes() {
+    expire_beside(Set(9));
+    expire_beside(Del);
+}
+
+/// A write and the referee's `EXPIRE` overlap. The node of the write shows the old value until the referee
+/// has removed it, and gets a second `EXPIRE` meanwhile.
+fn expire_beside(write: Command) {
     let profiles = with(
         InjectedFault::RewriteSiblingsAnywhere,
         regions(VoterRegions::Home, 80),
@@ -155,7 +160,7 @@ fn only_the_referee_of_a_region_may_rewrite_a_value_with_siblings() {
         for value in 0..5 {
             world.command(referee, Set(value))?;
             world.command(near[0], Get)?;
-            for call in [(near[0], Set(9)), (referee, Expire), (near[0], Expire)] {
+            for call in [(near[0], write), (referee, Expire), (near[0], Expire)] {
                 world.send_to_pool(0, &[call]);
                 world.pass(2)?;
             }

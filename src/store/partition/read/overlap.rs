@@ -42,6 +42,15 @@ impl Partition {
         }
     }
 
+    /// Whether a row has a version that is concurrent with another version, or with a recent deletion.
+    pub fn has_contested_version(&self, row: &[u8]) -> bool {
+        match self.versions(row).map_or(0, |versions| versions.len()) {
+            0 => false,
+            1 => self.log.frontier(row).count() > 1,
+            _ => true,
+        }
+    }
+
     /// Among the first `count` rows of a push's collection, those whose writers had not seen that push and
     /// that have a version which the push has not seen. Call this before the push is applied.
     pub fn concurrent_elements(&self, push: &Push, count: usize) -> Vec<Row> {
