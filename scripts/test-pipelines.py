@@ -4,6 +4,7 @@
 Clients send random pipelines of reads, plain writes, decisions, scripts and transactions, each pipeline
 to another node. Each client has keys of its own, so its replies must equal those that a lone node gives
 when it gets the same commands one by one. Many clients share a partition, so that their writes meet.
+In the end each key is read again, because a write that arrives late must not change it.
 Faults hit one node at a time. No command may fail, except on a node whose process ends or has just begun.
 Needs NETDB_BIN.
 """
@@ -50,6 +51,17 @@ TYPES = {
 
 CONSTANTS = {"CALL": "return redis.call(unpack(ARGV))", "LONG": "x" * 100_000, "FAR": 4_000_000_000}
 
+# What a key of any type holds. The bytes of equal sketches may differ, and so may the order of fields.
+CONTENT = """local function call(name, ...) return redis.call(name, KEYS[1], ...) end
+local kind = call('TYPE').ok
+if kind == 'string' then
+    local start = call('GETRANGE', 0, 1023)
+    return start:sub(1, 4) == 'HYLL' and call('PFCOUNT') or {call('STRLEN'), redis.sha1hex(start)}
+end
+local reads = {none = {'EXISTS'}, set = {'SCARD'}, hash = {'HMGET', 'a', 'b', 'c'}, list = {'LRANGE', 0, -1},
+    zset = {'ZRANGE', 0, -1, 'WITHSCORES'}, stream = {'XRANGE', '-', '+'}}
+return call(unpack(reads[kind]))"""
+
 # How many pipelines use the same keys. After a difference the rest of such a history says nothing.
 HISTORY = 10
 
@@ -73,20 +85,25 @@ def plain(reply):
 
 def record(number, faulty, options, stop):
     """The histories of one client. Each is a list of the place, the commands and the replies of its pipelines."""
-    histories, nodes = [], faulty.nodes
+    histories, finished, nodes = [], {}, faulty.nodes
     with Connections(faulty) as connections:
         while not stop.is_set():
             tag = random.choice(["{a}", "{b}"] if options.sharded else ["{a}", "{a}", ""])
             templates, prefix = OF_ANY_TYPE + 2 * TYPES[random.choice(options.type)], f"{tag}{number}:{len(histories)}"
             histories.append(history := [])
+            finished[prefix] = history
             # A client that stays with one node goes on while another node is paused.
             for node in random.choices(nodes if number % 2 else [nodes[number // 2 % len(nodes)]], k=HISTORY):
                 commands, began = random_pipeline(templates, prefix), faulty.now()
                 try:
                     replies = plain(connections.pipeline(node, commands))
                 except Restarting:
+                    del finished[prefix]
                     break
                 history.append((f"node {node}, {began:.1f} to {faulty.now():.1f} s", commands, replies))
+        for prefix, history in finished.items():
+            node, commands = random.choice(nodes), [["EVAL", CONTENT, 1, prefix + key] for key in "kl"]
+            history.append((f"node {node}, in the end", commands, plain(connections.pipeline(node, commands))))
     return list(filter(None, histories))
 
 

@@ -267,7 +267,8 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
     let consumers: Vec<_> = (0..options.nodes).map(consume).collect();
     let decide = || Deciders::run(stage.clone(), options.is_sharded(), options.seed);
     let deciders = options.needs_majority().then(|| runtime.spawn(decide()));
-    let pool = runtime.spawn(pool::Pool::run(stage.clone(), options.seed));
+    let connections = pool::Pool::new(stage.clone());
+    let pool = runtime.spawn(connections.clone().run(options.seed));
     let measuring = load::measure_arrivals(stage.clone(), ARRIVALS_ID, options.seed);
     let measuring = runtime.spawn(measuring);
     let drift = runtime.spawn(wall_clock_drift(stage.clone()));
@@ -314,7 +315,8 @@ fn weather_and_calm(options: &Options, cluster: &mut Cluster) -> Result<Run, Str
     let deciders = deciders.transpose().map_err(failed)?;
     let closed = (deciders.as_ref()).map(|deciders| runtime.block_on(deciders.close(HEAL_WAIT)));
     let (decisions, unexplained) = closed.unwrap_or_default();
-    let (pool, unexpected) = runtime.block_on(pool).map_err(failed)?;
+    let mut pool = runtime.block_on(pool).map_err(failed)?;
+    let unexpected = runtime.block_on(connections.close(&mut pool));
     let weather = cluster.weather(options.replicas, stage.began, &pool);
     let skew_us = drift.as_micros() as u64 + TIMESTAMP_ERROR_US;
     let allowances = deciders.map(|deciders| deciders.allowances(&weather, skew_us));

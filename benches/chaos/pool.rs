@@ -38,24 +38,45 @@ pub struct Pool {
 }
 
 impl Pool {
-    /// Starts clients until the run is over. Returns their keys, and a reply that no fault explains.
-    pub async fn run(stage: Arc<Stage>, seed: u64) -> (Vec<PoolKey>, Option<String>) {
-        let pool = Arc::new(Self {
+    pub fn new(stage: Arc<Stage>) -> Arc<Self> {
+        Arc::new(Self {
             idle: stage.nodes.iter().map(|_| Mutex::default()).collect(),
             stage,
             complaint: Mutex::default(),
-        });
+        })
+    }
+
+    /// Starts clients until the run is over, and returns their keys.
+    pub async fn run(self: Arc<Self>, seed: u64) -> Vec<PoolKey> {
         let (mut clients, mut keys) = (JoinSet::new(), Vec::new());
-        while !pool.stage.stop.load(Ordering::Relaxed) {
+        while !self.stage.stop.load(Ordering::Relaxed) {
             let ended = std::iter::from_fn(|| clients.try_join_next());
             keys.extend(ended.map(|key| key.expect("no client panics")));
             if clients.len() < CLIENTS_MAX {
-                clients.spawn(pool.clone().client(keys.len() + clients.len(), seed));
+                clients.spawn(self.clone().client(keys.len() + clients.len(), seed));
             }
             tokio::time::sleep(CLIENT_INTERVAL).await;
         }
         keys.extend(clients.join_all().await);
-        (keys, lock(&pool.complaint).take())
+        keys
+    }
+
+    /// Reads each key once more, because a write that has arrived late must not have changed it. Returns
+    /// the first reply of the run that no fault explains.
+    pub async fn close(&self, keys: &mut [PoolKey]) -> Option<String> {
+        use Command::{Add, GetBoth, IsMember, Remove};
+        self.idle.iter().for_each(|callers| lock(callers).clear());
+        for (key, node) in keys.iter_mut().zip((0..self.idle.len()).cycle()) {
+            let is_of_set = |call: &PoolCall| matches!(call.operation.1, Add | IsMember | Remove);
+            let read = if key.rounds.iter().flatten().any(is_of_set) {
+                IsMember
+            } else {
+                GetBoth
+            };
+            key.rounds
+                .push(vec![self.send(&key.name, (node, read)).await]);
+        }
+        lock(&self.complaint).take()
     }
 
     async fn client(self: Arc<Self>, id: usize, seed: u64) -> PoolKey {

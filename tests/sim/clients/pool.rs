@@ -14,12 +14,13 @@ use netdb_core::clock::NodeId;
 use netdb_core::object::{CollectionKind, key_of};
 use netdb_node::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, OrderedWrite,
-    PutMode, Reply, Request, SetExpiry, Side,
+    PeerMessage, PutMode, Reply, Request, Review, SetExpiry, Side,
 };
 use netdb_store::exchange::Delta;
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 
+use crate::Failure;
 use crate::plan::{Disk, Draw, FORMED, Fault};
 use crate::world::node::Process;
 use crate::world::{Event, World};
@@ -207,15 +208,16 @@ impl Command {
 }
 
 /// Whether the referee can order these commands only if each write reaches it in time, and not by a
-/// delta: they are more than two, or two pushes to a list.
-fn needs_every_push(commands: impl ExactSizeIterator<Item = Command>) -> bool {
+/// delta: they are more than two, or a push and another write of a list.
+fn needs_every_push(commands: impl ExactSizeIterator<Item = Command> + Clone) -> bool {
     let is_push = |of: &Command| {
         matches!(
             of,
             Command::Push | Command::PushIfExists | Command::PushInScript
         )
     };
-    commands.len() > 2 || commands.filter(is_push).count() > 1
+    let has_deletion = commands.clone().any(|of| of == Command::Del);
+    commands.len() > 2 || commands.filter(is_push).count() + usize::from(has_deletion) > 1
 }
 
 /// Adds the states in which Redis ends if it gives these replies in some order.
@@ -246,6 +248,8 @@ struct Client {
     region: usize,
     has_set: bool,
     key: usize,
+    /// The command that reads the key in the end. A story has none, because it may write beside its client.
+    last_read: Option<Command>,
     states: BTreeSet<State>,
     rounds_left: usize,
     /// The commands that are under way, when they began, and whether an isolated node may serve them.
@@ -256,6 +260,34 @@ struct Client {
     primaries: Option<Vec<NodeId>>,
     /// The primary of the key at that moment, if it was [unharmed](World::unharmed_primary).
     unharmed_primary: Option<NodeId>,
+}
+
+impl Client {
+    /// The commands for the type of the client's key, a read first. Each entry is equally likely.
+    fn commands(&self, value: i64) -> Vec<Command> {
+        use Command::{
+            Add, Del, Expire, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushIfExists,
+            PushInScript, Remove, Set, SetField, SetNx,
+        };
+        match self.has_set.then_some(self.key % 3) {
+            Some(0) => vec![IsMember, Add, Add, Remove, Del],
+            Some(1) => vec![GetField, GetField, SetField(value), SetField(value), Del],
+            Some(_) => vec![Length, Push, Push, Push, PushIfExists, PushInScript, Del],
+            None => vec![
+                Get,
+                Get,
+                Get,
+                Set(value),
+                Set(value),
+                SetNx(value),
+                GetSet(value),
+                Del,
+                Del,
+                Incr,
+                Expire,
+            ],
+        }
+    }
 }
 
 #[derive(Default)]
@@ -300,6 +332,7 @@ impl World {
             region: self.plan.profile.region_of(node),
             has_set,
             key: self.pool.next_id,
+            last_read: None,
             states: [None].into(),
             rounds_left: rounds,
             calls: Vec::new(),
@@ -316,42 +349,51 @@ impl World {
         self.next_round(client);
     }
 
-    fn next_round(&mut self, client: usize) {
-        use Command::{
-            Add, Del, Expire, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushIfExists,
-            PushInScript, Remove, Set, SetField, SetNx,
+    /// Each client reads its key once more. A write that has arrived after the client's last command must
+    /// not have changed the key.
+    pub fn read_pool_keys(&mut self) -> Result<(), Failure> {
+        let Some(node) = (0..self.nodes.len()).find(|node| self.takes_clients(*node)) else {
+            return Ok(());
         };
+        let mut asked = Vec::new();
+        for client in 0..self.pool.clients.len() {
+            let of = &mut self.pool.clients[client];
+            of.rounds_left = 0;
+            if let Some(read) = of.last_read.filter(|_| of.calls.is_empty()) {
+                self.send_to_pool(client, &[(node, read)]);
+                asked.push(client);
+            }
+        }
+        while asked.iter().any(|of| self.is_pool_client_waiting(*of)) {
+            self.pass(10)?;
+        }
+        Ok(())
+    }
+
+    /// A region has lost its disks, and with them the writes that had not left it.
+    pub fn lose_pool_keys(&mut self, region: usize) {
+        for of in self
+            .pool
+            .clients
+            .iter_mut()
+            .filter(|of| of.region == region)
+        {
+            (of.last_read, of.rounds_left) = (None, 0);
+        }
+    }
+
+    fn next_round(&mut self, client: usize) {
+        use Command::{Del, Get, Push, PushIfExists, PushInScript};
         let of = &self.pool.clients[client];
         let mut nodes = self.plan.profile.nodes_in(of.region);
         nodes.retain(|node| self.takes_clients(*node) && !self.nodes[*node].leaving);
         if of.rounds_left == 0 || nodes.is_empty() {
             return;
         }
-        let (has_elements, key, mut calls) = (of.has_set, of.key, Vec::new());
+        let mut calls = Vec::new();
         for _ in 0..*AT_ONCE.choose(&mut self.rng).expect("some") {
             let value = 1_000 * self.rng.random_range(1..1_000);
-            let commands = if has_elements {
-                match key % 3 {
-                    0 => vec![IsMember, Add, Add, Remove, Del],
-                    1 => vec![GetField, GetField, SetField(value), SetField(value), Del],
-                    _ => vec![Length, Push, Push, Push, PushIfExists, PushInScript, Del],
-                }
-            } else {
-                vec![
-                    Get,
-                    Get,
-                    Get,
-                    Set(value),
-                    Set(value),
-                    SetNx(value),
-                    GetSet(value),
-                    Del,
-                    Del,
-                    Incr,
-                    Expire,
-                ]
-            };
-            let command = *commands.choose(&mut self.rng).expect("some");
+            let command = *of.commands(value).choose(&mut self.rng).expect("some");
             calls.push((*nodes.choose(&mut self.rng).expect("some"), command));
         }
         // A read may see one of two writes that are under way before the primary has ordered them.
@@ -371,16 +413,23 @@ impl World {
         {
             calls.truncate(1);
         }
-        // The length in the reply of a push may not count a deletion that is under way. And the item of a
-        // decision stays if a delta brings a deletion to the primary before its push. A referee that lacks
-        // a far decision does not count.
+        // The item of a decision stays if a delta brings a deletion to the primary before its push. A referee
+        // that lacks a far decision does not count.
         let has = |command| calls.iter().any(|call| call.1 == command);
-        if has(Del) && (has(Push) || has(PushIfExists) || has(PushInScript))
+        if has(Del) && (has(PushIfExists) || has(PushInScript))
             || has(Push) && calls.iter().any(is_far)
         {
             calls.truncate(1);
         }
-        self.pool.clients[client].rounds_left -= 1;
+        // A second push may count an item whose removal is not applied yet.
+        if [Del, Push]
+            .iter()
+            .all(|command| calls.iter().any(|call| call.1 == *command))
+        {
+            calls.truncate(2);
+        }
+        let of = &mut self.pool.clients[client];
+        (of.last_read, of.rounds_left) = (Some(of.commands(0)[0]), of.rounds_left - 1);
         self.send_to_pool(client, &calls);
     }
 
@@ -554,6 +603,31 @@ impl World {
             let key = format!("{PREFIX}{}", of.key);
             of.is_excused |= needs_every_push(of.calls.iter().map(|call| call.command))
                 && (delta.rows.iter()).any(|(row, _)| *key_of(row) == *key.as_bytes());
+        }
+    }
+
+    /// A message reaches a node. A referee without a lease leaves the item of a push beside a deletion.
+    pub fn see_pool_deletion(&mut self, node: usize, message: &PeerMessage) {
+        for part in message.parts() {
+            let PeerMessage::Push {
+                push,
+                review: Review::DeletionEnd,
+                ..
+            } = part
+            else {
+                continue;
+            };
+            let has_push = |of: &Client| {
+                of.calls.iter().any(|call| call.command == Command::Push)
+                    && *key_of(&push.key) == *format!("{PREFIX}{}", of.key).as_bytes()
+            };
+            if let Some(client) = self.pool.clients.iter().position(has_push) {
+                let mut is_excused = false;
+                self.with_data(node, |data, now, _| {
+                    is_excused = data.referees_without_lease(now, push.partition)
+                });
+                self.pool.clients[client].is_excused |= is_excused;
+            }
         }
     }
 

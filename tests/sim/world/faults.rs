@@ -42,6 +42,7 @@ impl World {
             Fault::LoseRegion(region) => {
                 self.met.insert("region that was lost");
                 self.net.lost_region = Some(region);
+                self.lose_pool_keys(region);
                 for node in self.plan.profile.nodes_in(region) {
                     self.crash(node, Disk::Wiped);
                 }

@@ -321,6 +321,7 @@ impl World {
         let began = self.now;
         self.run_until_healed()?;
         let healed_after = self.now - began;
+        self.read_pool_keys()?;
         self.drain_stream()?;
         self.close_ledger()?;
         self.look_around()?;
@@ -673,6 +674,7 @@ impl World {
                     .iter()
                     .skip(1)
                     .for_each(|other| self.tell_message(from, to, other));
+                frame.iter().for_each(|one| self.see_pool_deletion(to, one));
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();
                 self.act(to, |process, now| process.messages(now, from, frame));
                 news.into_iter().for_each(|news| self.see_pushed(to, news));

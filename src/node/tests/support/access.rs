@@ -87,6 +87,13 @@ impl Node {
         self.copies().leases().is_timely(referee)
     }
 
+    /// Whether this node is the referee of a partition, and its copy may lack acknowledged writes.
+    pub fn referees_without_lease(&self, now: Now, id: PartitionId) -> bool {
+        let view = self.view();
+        view.referee(id) == Some(view.me)
+            && !(view.group(id).is_owner && self.copies().leases().is_current(Some(id), now.mono))
+    }
+
     /// Treats all copies as incomplete until a peer says otherwise.
     pub fn presume_rebuilding(&self) {
         for mut shard in self.copies().each_shard() {
