@@ -359,14 +359,8 @@ impl IncomingRows {
             }
             shard.quorums.reports().cancel_withdrawn_reviews(batch);
             let has_repeats = shard.repeats.has_any(id);
-            let mut rows = Vec::new();
-            for one in batch.pushes.iter_mut().take_while(|_| has_repeats) {
-                rows.push(one.push.key.clone());
-                // A first run is about to be deleted, so no other version must lose to it.
-                if shard.repeats.may_be_first_run(&one.push) {
-                    one.review = Review::None;
-                }
-            }
+            let examined = batch.pushes.iter().take_while(|_| has_repeats);
+            let rows = Vec::from_iter(examined.map(|one| one.push.key.clone()));
             self.apply_pushes(shard, call, batch);
             self.copies.storage().note_commit_at(batch.durability);
             let Some(copy) = shard.partitions.get_mut(&id) else {
@@ -429,9 +423,7 @@ impl IncomingRows {
         let Some(here) = shard.partitions.get_mut(&partition) else {
             return;
         };
-        let Now {
-            mono: now, wall_ms, ..
-        } = call.now();
+        let (now, wall_ms) = (call.now().mono, call.now().wall_ms);
         let mut arrivals = Arrivals::note(here, pushes, || {
             self.is_current(partition, now) && !self.copies.breaks(InjectedFault::KeepCountedItems)
         });
@@ -478,6 +470,8 @@ impl IncomingRows {
             }
             is_judged |= overlap.meet_remaining_elements(&view, copy).is_ok()
                 && !overlap.losers().is_empty();
+            // A first run is about to be deleted, so no other version must lose to it.
+            is_judged &= !shard.repeats.may_be_first_run(overlap.push());
             let dot = overlap.push().dot;
             if overlap.count().is_some() && !is_drafting {
                 shard

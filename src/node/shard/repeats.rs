@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
+use netdb_core::object::Version;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, RepeatedWrite, View};
 use netdb_store::exchange::Push;
@@ -103,18 +104,19 @@ impl Repeats {
     /// The earliest time that a new write of a row may have. If this node's clock is behind, a write of
     /// the same value would otherwise pass for a first run.
     pub(crate) fn earliest_ms(&self, id: PartitionId, row: &[u8]) -> u64 {
-        let writes = self.partitions.get(&id).and_then(|of| of.by_row.get(row));
-        let times = writes
-            .into_iter()
-            .flatten()
-            .map(|(write, _)| write.before_ms);
+        let times = self.of_row(id, row).map(|write| write.before_ms);
         times.max().unwrap_or(0)
     }
 
-    /// Whether a push is old enough to be the first run of a repeated write.
+    /// Whether a push looks like the first run of a repeated write.
     pub(crate) fn may_be_first_run(&self, push: &Push) -> bool {
-        let earliest_ms = self.earliest_ms(push.partition, &push.key);
-        (push.versions.get(push.dot)).is_some_and(|own| own.hlc.wall_ms() < earliest_ms)
+        let mut writes = self.of_row(push.partition, &push.key);
+        (push.versions.get(push.dot)).is_some_and(|own| writes.any(|write| may_repeat(write, own)))
+    }
+
+    fn of_row(&self, id: PartitionId, row: &[u8]) -> impl Iterator<Item = &RepeatedWrite> {
+        let writes = self.partitions.get(&id).and_then(|of| of.by_row.get(row));
+        writes.into_iter().flat_map(BTreeMap::keys)
     }
 
     pub(crate) fn has_any(&self, id: PartitionId) -> bool {
@@ -204,6 +206,10 @@ impl Repeats {
     }
 }
 
+fn may_repeat(write: &RepeatedWrite, version: &Version) -> bool {
+    version.hlc.wall_ms() < write.before_ms && write.value_hash == xxh3_64(&version.value)
+}
+
 /// The versions of a row that are first runs of these writes. An earlier write of the same value counts
 /// too, which orders it before the repeated write.
 fn first_runs(
@@ -215,11 +221,8 @@ fn first_runs(
     let mut dots = VersionVector::new();
     for (dot, version) in copy.versions(row)?.iter() {
         // The first run has replaced the earlier value, so it may go only when the second run is here.
-        let is_repeated_by = |write: &RepeatedWrite| {
-            version.hlc.wall_ms() < write.before_ms
-                && copy.clock().contains(write.dot)
-                && write.value_hash == xxh3_64(&version.value)
-        };
+        let is_repeated_by =
+            |write: &RepeatedWrite| may_repeat(write, version) && copy.clock().contains(write.dot);
         // Decisions and writes of other regions are made without a look at the repeated writes.
         let is_of_near_owner = !view.may_be_group(dot.actor.node) && !view.is_far(dot.actor.node);
         if is_of_near_owner && version.part.is_none() && writes.keys().any(is_repeated_by) {

@@ -12,7 +12,8 @@ use netdb_store::InjectedFault;
 use super::{FAULTS, Failing, INVARIANT, PROMPT, rows_are_lost};
 use crate::canaries::{FAILOVER_MS, Played, notices, play, sharded, with};
 use crate::clients::pool::Command::{
-    self, Add, Del, Get, Incr, IsMember, Length, Push, PushInScript, Remove, Set,
+    self, Add, Del, Get, GetField, Incr, IsMember, Length, Push, PushInScript, Remove, Set,
+    SetField,
 };
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault};
@@ -643,5 +644,33 @@ fn the_first_run_of_a_repeated_deletion_must_not_remove_a_later_write() {
         notices(INVARIANT, profiles, |world| {
             write_after_a_repeated_deletion(world, commands, is_sent_again)
         });
+    }
+}
+
+/// An owner's streams stall while its own client and an asker write one element. The referee once took the
+/// client's write for the first run of the asker's, and let both count the element as new.
+#[test]
+fn a_write_beside_a_repeated_one_is_counted_by_the_referee() {
+    for [own, repeated, read] in [[Add, Add, IsMember], [SetField(1), SetField(2), GetField]] {
+        let story = |world: &mut World| {
+            let [primary, owner, third, outsider] = world.warm_up_sharded()?;
+            // The asker stays with the owner that has stood in for the primary.
+            world.strike(
+                outsider,
+                Strike::Stall(Some(primary)),
+                Duration::from_millis(700),
+            );
+            world.command(outsider, Del)?;
+            world.pass(5_000)?;
+            let checked = world.pool.checked;
+            world.plan.profile.has_strikes = true;
+            world.strike(owner, Strike::Stall(None), Duration::from_millis(700));
+            world.send_to_pool(0, &[(owner, own), (outsider, repeated)]);
+            world.pass(2_000)?;
+            world.command(third, read)?;
+            assert_eq!(world.pool.checked, checked + 3, "a command was excused");
+            Ok(())
+        };
+        play("beside-repeated", sharded(), story).expect("it holds");
     }
 }
