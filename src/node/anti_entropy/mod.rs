@@ -93,6 +93,12 @@ impl AntiEntropy {
         self.pacer.lock().set_rate(rate);
     }
 
+    /// Whether the rate delays a fetch.
+    #[cfg(any(test, feature = "testing"))]
+    pub fn is_paced(&self) -> bool {
+        self.pacer.lock().deadline().is_some()
+    }
+
     /// An id for a question about a peer's writes.
     pub(crate) fn new_id(&self) -> u64 {
         self.rng.lock().next_u64()

@@ -69,6 +69,8 @@ impl World {
             }
             Fault::Cut(link) => self.net.cut = link,
             Fault::Pool { node, has_set } => self.start_pool_client(node, has_set),
+            // The node of the last strike still fetches at the profile's low rate, and so is no help yet.
+            Fault::Strike { node, .. } if self.is_other_catching_up(node) => {}
             Fault::Strike {
                 node,
                 strike,

@@ -185,6 +185,13 @@ impl World {
         self.schedule(length, Event::Recover { node, strike });
     }
 
+    /// Whether the rate limit delays the fetches of another node than `node`.
+    pub fn is_other_catching_up(&self, node: usize) -> bool {
+        (self.running()).any(|(other, process)| {
+            other.id != self.nodes[node].id && process.data.anti_entropy().is_paced()
+        })
+    }
+
     /// Ends a strike. A stream that has lost messages does not go on, so new streams replace it.
     pub fn recover(&mut self, node: usize, strike: Strike) {
         self.tell(|world| format!("{} recovers from {strike:?}", world.nodes[node].id));
