@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Frontier, SentProposals, WriteWait};
@@ -31,7 +31,7 @@ pub(crate) struct OwnWrites {
     /// Whether this round has looked at every partition once.
     has_told_all: bool,
     /// The writes that other owners have made, kept until a request that named them has run.
-    forwarded: BTreeMap<PartitionId, VersionVector>,
+    forwarded: BTreeMap<PartitionId, DotSet>,
     /// The number of the request whose run clears `forwarded`.
     forwarded_before: u64,
     refused_since: Option<Instant>,
@@ -69,34 +69,19 @@ impl OwnWrites {
                 self.forwarded.entry(id).or_default().join(&writes);
                 self.forwarded_before = last;
             }
-            let told = self.told.entry(id).or_default();
-            let mut news = DotSet::new();
-            let mut name = |actor, n| {
-                let last = Dot { actor, n };
-                if n > 0 && !told.contains(last) {
-                    news.join(&DotSet::up_to(last));
-                }
-            };
-            for (actor, n) in self
-                .forwarded
-                .get(&id)
-                .into_iter()
-                .flat_map(VersionVector::iter)
-            {
-                name(actor, n);
-            }
+            let mut dots = self.forwarded.get(&id).cloned().unwrap_or_default();
             if primary != context.me {
+                // A near owner holds a lease, and so has the writes of the others.
+                let lacks_lease = is_guest || view.is_far(primary);
                 context.replica.with_copy(id, |copy, _| {
-                    for (actor, n) in view.made_in_region(copy.clock()) {
-                        // A near owner holds a lease, and so has the writes of the others.
-                        if actor == copy.actor() || is_guest || view.is_far(primary) {
-                            name(actor, n);
-                        }
-                    }
+                    let wanted = |actor| lacks_lease || actor == copy.actor();
+                    dots.join(&view.made_in_region(copy.clock(), wanted));
                 });
             }
-            told.join(&news);
-            writes.extend((!news.is_empty()).then_some((id, news)));
+            let told = self.told.entry(id).or_default();
+            let count = told.count();
+            told.join(&dots);
+            writes.extend((told.count() > count).then_some((id, dots)));
         }
         writes
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::{DotSet, NodeId, VersionVector};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
@@ -124,7 +124,7 @@ pub trait Replica: Send + Sync {
     }
 
     /// The last writes that other owners in this region have told this node of, since the last call.
-    fn take_forwarded(&self, _id: PartitionId) -> Option<VersionVector> {
+    fn take_forwarded(&self, _id: PartitionId) -> Option<DotSet> {
         None
     }
 

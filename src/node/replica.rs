@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::{NodeId, VersionVector};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{DraftRun, Inbox, Proposal, Replica};
@@ -197,7 +197,7 @@ impl Replica for LocalReplica {
             .take_written(self.copies.keyspace().partitions)
     }
 
-    fn take_forwarded(&self, id: PartitionId) -> Option<VersionVector> {
+    fn take_forwarded(&self, id: PartitionId) -> Option<DotSet> {
         self.coordinator.take_region_writes(id)
     }
 

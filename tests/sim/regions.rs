@@ -211,6 +211,39 @@ fn a_far_decision_is_not_acknowledged_before_its_region_has_it() {
     play("far-decision", profile, story).expect("it holds");
 }
 
+/// Requests once named only the writes before a gap, so the primary decided without the later ones.
+#[test]
+fn a_far_decision_sees_a_write_that_follows_a_lost_push() {
+    let story = |world: &mut World| {
+        let mut nodes = world.plan.profile.nodes_in(1);
+        let client = world.add_pool_client(nodes[0], false, 0);
+        world.pass(2_000)?;
+        let (data, key) = (world.data(nodes[0]), world.pool_key(client));
+        let referee = data.view().referee(data.keyspace().partition_of(&key));
+        let writer = world.index_of(referee.expect("an owner"));
+        nodes.retain(|node| *node != writer);
+        for node in [writer, nodes[0]] {
+            world.send_to_pool(client, &[(node, Command::Incr)]);
+            world.pass(1_000)?;
+        }
+        let checked = world.pool.checked;
+        world.net.leak = Some(Leak(None, PeerMessage::is_kept));
+        world.send_request(writer, Command::Set(10).request(key), ConsistencyLevel::One);
+        world.net.leak = Some(Leak(None, |message| {
+            matches!(message, PeerMessage::Push { id: 0, .. })
+        }));
+        for call in [(writer, Command::Set(20)), (nodes[0], Command::Incr)] {
+            world.send_to_pool(client, &[call]);
+            while world.is_pool_client_waiting(client) {
+                world.pass(1)?;
+            }
+        }
+        assert_eq!(world.pool.checked, checked + 2, "a command has failed");
+        Ok(())
+    };
+    play("write-after-gap", regions(Home, 80), story).expect("it holds");
+}
+
 /// The home is cut off, and both sides are asked for a number.
 fn count_on_both_sides(world: &mut World) -> Played {
     world.cut_region(0);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, DotSet, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::value_row;
 use netdb_core::placement::{PartitionId, SYSTEM};
@@ -221,16 +221,10 @@ impl Coordinator {
         }
         // The other owner must have what this node has written, and a far one what this region has.
         if let Some(copy) = shard.partitions.get(&id) {
-            for (actor, n) in task.view.made_in_region(copy.clock()) {
-                if actor == copy.actor() || task.view.has_regions() && task.group().is_owner {
-                    (shard.forwards.required()).add(
-                        id,
-                        &DotSet::up_to(Dot { actor, n }),
-                        None,
-                        false,
-                    );
-                }
-            }
+            let names_region = task.view.has_regions() && task.group().is_owner;
+            let wanted = |actor| names_region || actor == copy.actor();
+            let dots = task.view.made_in_region(copy.clock(), wanted);
+            shard.forwards.required().add(id, &dots, None, false);
         }
         let route = Route {
             untorn,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Consistency, Effect, Ordered, Rank, Reply, ReplyTo, Request};
@@ -15,7 +15,7 @@ use crate::shard::task::{Task, conclude};
 #[derive(Default)]
 struct KnownWrites {
     /// The writes that no request for a decision has named yet.
-    unnamed: VersionVector,
+    unnamed: DotSet,
     /// When the last finished question about the region's writes was sent to an owner. `is_asking`
     /// says whether another is under way.
     as_of: Option<Instant>,
@@ -53,7 +53,7 @@ impl Coordinator {
             }
             if has_regions && Some(dot.actor.node) == from {
                 self.region_writes
-                    .change(id, |known| known.unnamed.add(dot));
+                    .change(id, |known| known.unnamed.join(&DotSet::up_to(dot)));
             }
         }
     }
@@ -79,7 +79,7 @@ impl Coordinator {
     }
 
     /// Takes the writes of this region that the next request for a decision is to name.
-    pub(crate) fn take_region_writes(&self, id: PartitionId) -> Option<VersionVector> {
+    pub(crate) fn take_region_writes(&self, id: PartitionId) -> Option<DotSet> {
         let unnamed = std::mem::take(&mut self.region_writes.0.lock().get_mut(&id)?.unnamed);
         (!unnamed.is_empty()).then_some(unnamed)
     }
@@ -109,7 +109,7 @@ impl Coordinator {
             writes.change(id, |known| {
                 // Without an answer the region has no majority, and so no guarantee.
                 if let Reply::Progress(clock) = &reply {
-                    known.unnamed.join(&region.made_in_region(clock).collect());
+                    known.unnamed.join(&region.made_in_region(clock, |_| true));
                 }
                 (known.as_of, known.is_asking) = (Some(asked), false);
             });

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use netdb_core::clock::{ActorId, Clock, NodeId};
+use netdb_core::clock::{ActorId, Clock, DotSet, Entry, NodeId};
 use netdb_core::placement::{PartitionId, VoterRegions};
 
 use super::View;
@@ -44,11 +44,17 @@ impl View {
         owners.find(|id| *id == self.me || self.reachable.contains(id) && !self.is_far(*id))
     }
 
-    /// The actors of this region's members in a clock, each with its last write before any gap.
-    pub fn made_in_region(&self, clock: &Clock) -> impl Iterator<Item = (ActorId, u64)> {
-        let open = clock.entries().filter(|(_, entry)| !entry.is_closed());
-        open.filter(|(actor, _)| !self.may_be_group(actor.node) && !self.is_far(actor.node))
-            .map(|(actor, entry)| (actor, entry.base()))
+    /// The writes in a clock that members of this region have made, under the actors that are `wanted`.
+    /// Writes after a gap count too: the missing write may be the only one that was not acknowledged.
+    pub fn made_in_region(&self, clock: &Clock, wanted: impl Fn(ActorId) -> bool) -> DotSet {
+        let mut dots = DotSet::new();
+        for (actor, entry) in clock.entries() {
+            let is_near = || !self.may_be_group(actor.node) && !self.is_far(actor.node);
+            if wanted(actor) && !entry.is_closed() && is_near() {
+                dots.insert_runs(actor, &entry.minus(&Entry::default()));
+            }
+        }
+        dots
     }
 
     /// The members of other regions.
