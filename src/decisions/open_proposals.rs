@@ -176,14 +176,15 @@ impl OpenProposals {
                 if bytes >= MESSAGE_BYTES || self.unanswered_bytes >= UNANSWERED_BYTES_MAX {
                     break;
                 }
-                // A request to a primary without a lease here names the writes of this region.
+                // A request to a primary without a lease here names the writes of this region. So does a
+                // request that is sent again, because its first primary may have had a lease.
                 let names_writes = match ask.proposal.consistency.write {
                     ConsistencyLevel::One => false,
                     ConsistencyLevel::LocalQuorum if context.view.is_far(to.primary) => true,
                     _ => context.is_guest(to.primary),
                 };
                 self.awaits_region = names_writes
-                    && ask.exposure == 0
+                    && ask.decided.is_none()
                     && !context.is_current(context.me, ask.arrived);
                 if self.awaits_region {
                     break;

@@ -244,6 +244,45 @@ fn a_far_decision_sees_a_write_that_follows_a_lost_push() {
     play("write-after-gap", regions(Home, 80), story).expect("it holds");
 }
 
+/// A node without a copy asks a near primary whose region is cut off, and then its far successor. The
+/// second request once named none of the region's writes.
+#[test]
+fn a_decision_sees_its_region_after_a_failover_to_another_region() {
+    let story = |world: &mut World| {
+        let client = world.add_pool_client(0, false, 0);
+        world.send_to_pool(client, &[(0, Command::Incr)]);
+        world.pass(5_000)?;
+        let id = world
+            .data(0)
+            .keyspace()
+            .partition_of(&world.pool_key(client));
+        let primary = world.data(0).decisions().inbox().primary_of(id);
+        let primary = world.index_of(primary.expect("it has decided"));
+        let region = world.plan.profile.region_of(primary);
+        let mut outsiders = world.plan.profile.nodes_in(region);
+        outsiders.retain(|node| *node != primary);
+        let checked = world.pool.checked;
+        world.cut_region(region);
+        for call in [(primary, Command::Set(10)), (outsiders[0], Command::Incr)] {
+            world.send_to_pool(client, &[call]);
+            world.pass(10)?;
+        }
+        world.pass(2_000)?;
+        world.step(Fault::Heal);
+        world.net.leak = Some(Leak(Some(primary), PeerMessage::is_kept));
+        world.pass(1_000)?;
+        world.net.leak = None;
+        world.pass(5_000)?;
+        assert_eq!(world.pool.checked, checked + 2, "a command has failed");
+        Ok(())
+    };
+    let profile = Profile {
+        replicas: 1,
+        ..sharded(regions(Spread, 80))
+    };
+    play("far-successor", profile, story).expect("it holds");
+}
+
 /// The home is cut off, and both sides are asked for a number.
 fn count_on_both_sides(world: &mut World) -> Played {
     world.cut_region(0);
