@@ -111,8 +111,11 @@ impl RaftGroup {
         let Some((told, at)) = &self.told else {
             return (true, now.primary == Some(context.me));
         };
+        // A primary hands over by the number of each voter's links, so that number must not be stale.
+        let votes = self.seat.as_ref().is_some_and(|seat| seat.raft.is_voter());
         let gist = |of: &SelfReport| {
             let place = match context.scope {
+                Whole if votes => (of.is_free, of.is_unsharded, of.reach),
                 Whole => (of.is_free, of.is_unsharded, 0),
                 Part(_) if of.last.index > 0 => (true, false, of.reach),
                 Part(_) => (false, false, 0),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use netdb_core::clock::{ActorId, NodeId, VersionVector};
+use netdb_core::placement::PartitionId;
 use netdb_node::replication::{ConsistencyLevel, PeerMessage, Request};
 use netdb_store::InjectedFault;
 
@@ -135,10 +136,23 @@ fn a_voter_that_has_stalled_must_take_over_from_a_primary_with_a_cut_link() {
         world.strike(node, Strike::CutFrom(primary), Duration::from_secs(8));
         world.send_to_pool(0, &[(node, Incr)]);
         // The middle node hears the busy primary, and so votes for no other.
+        let mut primaries = Vec::new();
         for _ in 0..30 {
             world.ask_primary(primary, IGNORED, Incr.request("other".into()));
-            world.pass(200)?;
+            for _ in 0..200 {
+                world.pass(1)?;
+                primaries.extend(
+                    world
+                        .data(middle)
+                        .decisions()
+                        .inbox()
+                        .primary_of(PartitionId(0)),
+                );
+            }
         }
+        // The middle node once gave the role back, because it had not heard of the cut link.
+        primaries.dedup();
+        assert!(primaries.len() <= 2, "{primaries:?}");
         Ok(())
     });
 }
