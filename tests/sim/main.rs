@@ -163,9 +163,10 @@ fn telling() -> bool {
 }
 
 fn seeds(default: u64) -> std::ops::Range<u64> {
+    let count = number_from_env("NETDB_SIM_SEEDS");
     match number_from_env("NETDB_SIM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number_from_env("NETDB_SIM_SEEDS").unwrap_or(default),
+        Some(first) => first..first + count.unwrap_or(1),
+        None => 0..count.unwrap_or(default),
     }
 }
 
