@@ -360,7 +360,9 @@ fn successor(
     let is_better = |one: &(NodeId, u64, _), other: &(NodeId, u64, _)| {
         rank(one) > rank(other) || rank(one) == rank(other) && context.prefers(one.0, other.0)
     };
-    let all = fit_voters(raft, standings).filter_map(reason);
+    // A report may come from a member that this node cannot send to.
+    let reached = fit_voters(raft, standings).filter(|(id, _)| context.reaches(*id));
+    let all = reached.filter_map(reason);
     let best = all.reduce(|best, one| if is_better(&one, &best) { one } else { best });
     best.map(|(id, _, reason)| (id, reason))
 }

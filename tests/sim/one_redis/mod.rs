@@ -86,6 +86,12 @@ fn the_primary_of_an_ended_group_floods_nobody() {
     hold("pools", &Profile::pools(), [53]);
 }
 
+/// A primary hears a voter that it cannot send to, and once began a handover to it in every step.
+#[test]
+fn a_primary_hands_over_only_to_a_voter_that_it_reaches() {
+    hold("pools", &Profile::pools(), [15]);
+}
+
 fn pools_in_regions() -> Profile {
     Profile {
         has_shapes: false,

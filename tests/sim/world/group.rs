@@ -29,6 +29,10 @@ const FORMING_CHECK: Duration = Duration::from_millis(200);
 /// Round trips between regions that it may take besides.
 const FORMING_TRIPS: u32 = 60;
 
+/// A node that hands one group over more often within this time gets the role back each time.
+const HANDOVERS_MAX: usize = 3;
+const HANDOVERS_WITHIN: Duration = Duration::from_secs(2);
+
 const DIVIDED: &str = "group that was divided";
 
 /// What a message says within a group, and the partition if the group is that of one.
@@ -174,6 +178,21 @@ impl World {
             let owners = view.group(partition.unwrap_or(PartitionId(0)));
             if owners.within_reach() < owners.needed(ConsistencyLevel::StrictQuorum) {
                 self.jobs.note_split();
+            }
+        }
+        // An old report of a voter may cause any handover, but real streams deliver none.
+        if matches!(note, GroupNote::HandsOver { .. })
+            && self.plan.profile.duplication + self.plan.profile.straggling == 0.0
+            && let Some(process) = &mut self.nodes[node].process
+        {
+            let recent = &mut process.handovers;
+            recent.retain(|(at, _)| *at + HANDOVERS_WITHIN > self.now);
+            recent.push((self.now, partition));
+            if recent.iter().filter(|(_, of)| *of == partition).count() > HANDOVERS_MAX {
+                self.fail(
+                    "primaries_settle",
+                    format!("node {node}, {partition:?}: {note:?}"),
+                );
             }
         }
         let unites = partition.is_none() && self.met.contains(DIVIDED);
