@@ -16,25 +16,12 @@ pub(super) const PLAIN_NAME_MAX: usize = 32 * 1024;
 /// Bytes of the partition, with which every place begins.
 pub(super) const PARTITION_BYTES: usize = 2;
 
-/// Bytes of the partition and the kind of an index.
-const INDEX_BYTES: usize = PARTITION_BYTES + 1;
-
 /// Most places are shorter, and are built without growing their buffer.
 const USUAL_BYTES_MAX: usize = 64;
 
 /// The bits that turn the first byte of a partition's number into that of its pieces. Neither a
 /// partition nor its staged rows have so high a number.
 const PIECES_BITS: u8 = 0xE0;
-
-/// Tags of the kinds of indexes, in the order of [`Index`].
-const TAG_HASH: u8 = 0;
-const TAG_RESIDUAL: u8 = 1;
-const TAG_ENDS: u8 = 2;
-const TAG_OVERSIZED: u8 = 3;
-const TAG_ELEMENTS: u8 = 4;
-const TAG_CLAIM: u8 = 5;
-const TAG_ORDER: u8 = 6;
-const TAG_FIELD_END: u8 = 7;
 
 /// Tags of the kinds of marks.
 const TAG_FROZEN: u8 = 0;
@@ -79,17 +66,9 @@ pub(super) fn index_place(partition: PartitionId, index: Index, key: &[u8]) -> V
 
 /// The prefix of the places of all entries of one index.
 pub(super) fn index_prefix(partition: PartitionId, index: Index) -> Vec<u8> {
-    let place = |tag, words: &[u64]| tagged_place(partition, tag, words);
-    match index {
-        Index::Hash(hash) => place(TAG_HASH, &[hash]),
-        Index::Residual(actor, n) => place(TAG_RESIDUAL, &[actor.node.0, actor.incarnation, n]),
-        Index::Expiry(at_ms) => place(TAG_ENDS, &[at_ms]),
-        Index::Oversized => place(TAG_OVERSIZED, &[]),
-        Index::Elements => place(TAG_ELEMENTS, &[]),
-        Index::Claim(at_ms) => place(TAG_CLAIM, &[at_ms]),
-        Index::Order => place(TAG_ORDER, &[]),
-        Index::FieldEnd(hash, at_ms) => place(TAG_FIELD_END, &[hash, at_ms]),
-    }
+    let mut place = partition_place(partition);
+    index.encode(&mut place);
+    place
 }
 
 fn tagged_place(partition: PartitionId, tag: u8, words: &[u64]) -> Vec<u8> {
@@ -103,27 +82,14 @@ fn tagged_place(partition: PartitionId, tag: u8, words: &[u64]) -> Vec<u8> {
 
 /// The index of a place, and the position of the name in the place.
 pub(super) fn index_of(place: &[u8]) -> Result<(Index, usize), EngineError> {
-    let word = |n: usize| word(place, INDEX_BYTES + n * 8);
-    let (index, words) = match (place.get(PARTITION_BYTES), word(0), word(1), word(2)) {
-        (Some(&TAG_HASH), Some(hash), ..) => (Index::Hash(hash), 1),
-        (Some(&TAG_RESIDUAL), Some(node), Some(incarnation), Some(n)) => {
-            let node = NodeId(node);
-            (Index::Residual(ActorId { node, incarnation }, n), 3)
-        }
-        (Some(&TAG_ENDS), Some(at_ms), ..) => (Index::Expiry(at_ms), 1),
-        (Some(&TAG_OVERSIZED), ..) => (Index::Oversized, 0),
-        (Some(&TAG_ELEMENTS), ..) => (Index::Elements, 0),
-        (Some(&TAG_CLAIM), Some(at_ms), ..) => (Index::Claim(at_ms), 1),
-        (Some(&TAG_ORDER), ..) => (Index::Order, 0),
-        (Some(&TAG_FIELD_END), Some(hash), Some(at_ms), _) => (Index::FieldEnd(hash, at_ms), 2),
-        _ => return Err(EngineError::Damaged("unknown form of an index")),
-    };
-    Ok((index, INDEX_BYTES + words * 8))
+    let decoded = place.get(PARTITION_BYTES..).and_then(Index::decode);
+    let (index, name) = decoded.ok_or(EngineError::Damaged("unknown form of an index"))?;
+    Ok((index, place.len() - name.len()))
 }
 
 /// Whether a place in the keyspace `indexes` holds a block of the order index.
 pub(super) fn is_block_place(place: &[u8]) -> bool {
-    matches!(place, [_, _, TAG_ORDER, name @ ..] if is_block_name(name))
+    matches!(place, [_, _, Index::ORDER_TAG, name @ ..] if is_block_name(name))
 }
 
 /// The name for the record, if the place does not have the whole name.

@@ -4,8 +4,8 @@
 //! Both are durable and change in the same batch as the rows (PROTOCOL R13), so a partition has
 //! them at its opening without reading its rows.
 
-use bytes::Bytes;
-use netdb_core::clock::{ActorId, Dot};
+use bytes::{Buf, Bytes};
+use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::invariant;
 use netdb_core::object::{KEY_BYTES_MAX, Name, Namespace, Row, VALUE_BYTES_MAX, Version, is_field};
 use serde::{Deserialize, Serialize};
@@ -50,8 +50,48 @@ pub enum Index {
 }
 
 impl Index {
+    /// The one byte of [`Index::Order`] when it is encoded.
+    pub const ORDER_TAG: u8 = 6;
+
     /// The greatest index value: the upper bound for a scan of all indexes.
     pub const LAST: Self = Self::FieldEnd(u64::MAX, u64::MAX);
+
+    /// Appends a tag and the big-endian numbers, which sort like the index. Disks store these bytes.
+    pub fn encode(self, out: &mut impl Extend<u8>) {
+        let (tag, words): (u8, &[u64]) = match self {
+            Self::Hash(hash) => (0, &[hash]),
+            Self::Residual(actor, n) => (1, &[actor.node.0, actor.incarnation, n]),
+            Self::Expiry(at_ms) => (2, &[at_ms]),
+            Self::Oversized => (3, &[]),
+            Self::Elements => (4, &[]),
+            Self::Claim(at_ms) => (5, &[at_ms]),
+            Self::Order => (Self::ORDER_TAG, &[]),
+            Self::FieldEnd(hash, at_ms) => (7, &[hash, at_ms]),
+        };
+        out.extend([tag]);
+        (words.iter()).for_each(|word| out.extend(word.to_be_bytes()));
+    }
+
+    /// The [encoded](Self::encode) index with which `bytes` begin, and the bytes after it.
+    pub fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let (tag, mut rest) = bytes.split_first()?;
+        let mut word = || rest.try_get_u64().ok();
+        let index = match *tag {
+            0 => Self::Hash(word()?),
+            1 => {
+                let (node, incarnation) = (NodeId(word()?), word()?);
+                Self::Residual(ActorId { node, incarnation }, word()?)
+            }
+            2 => Self::Expiry(word()?),
+            3 => Self::Oversized,
+            4 => Self::Elements,
+            5 => Self::Claim(word()?),
+            Self::ORDER_TAG => Self::Order,
+            7 => Self::FieldEnd(word()?, word()?),
+            _ => return None,
+        };
+        Some((index, rest))
+    }
 }
 
 /// An index entry that is added or removed.
