@@ -222,15 +222,15 @@ impl Partition {
         Ok(Some(rows).filter(|rows| rows.len() as u64 == count))
     }
 
-    /// The stamp for the positions of the next write. Every write changes the clock, and no other
-    /// replica has this actor.
+    /// The stamp for the positions of the next write. Every write takes a new dot, and no other
+    /// replica has this actor. Consecutive stamps differ in few bytes, so positions compress well.
     pub fn position_stamp(&self) -> PositionStamp {
         let mut hasher = Xxh3::new();
-        (self.actor, self.clock.hash()).hash(&mut hasher);
+        self.actor.hash(&mut hasher);
         self.drafted
             .iter()
             .for_each(|drafted| drafted.salt.hash(&mut hasher));
-        PositionStamp(hasher.finish())
+        PositionStamp(hasher.finish().wrapping_add(self.clock.base(self.actor)))
     }
 
     /// Whether a test has switched this fault on.
