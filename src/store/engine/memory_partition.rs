@@ -1,4 +1,8 @@
 //! One partition of an engine in memory.
+//!
+//! The short elements of collections lie side by side in chunks, in the order of their names, and so
+//! take few bytes more than their content. Every other row has an allocation of its own, which a hash
+//! table finds with the fewest cache misses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeBounds};
@@ -6,30 +10,35 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
-use netdb_core::object::Row;
+use netdb_core::object::{Name, Row};
 use netdb_core::placement::PartitionId;
 
-use super::long_names::{long_bytes, until_filled};
+use super::long_names::until_filled;
+use super::memory_index::MemoryIndex;
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished, first_bound};
-use crate::derived::{Index, IndexChange, Summary};
-use crate::maps::{KeyOrder, NameMap, PackedRow, RowMap, RowPlace, RowSample, detached};
+use crate::derived::{Index, Summary};
+use crate::maps::{
+    ChunkEntry, ChunkMap, DELTA_NAME_BYTES_MAX, KeyOrder, PackedRow, RowCodec, RowMap, RowPlace,
+    RowSample,
+};
 use crate::order::OrderRecord;
 
 /// One partition. A clone shares the long values of its rows.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryPartition {
-    /// The keys that have a row or an entry in `hashes`. A key's mark counts its entries in
+    /// The rows of short elements.
+    elements: ChunkMap,
+    /// The keys that have another row, or an entry in `hashes`. A key's mark counts its entries in
     /// `hashes`, usually one; a count that has reached `u8::MAX` is never lowered.
     rows: RowMap<u8>,
-    /// The keys that have a row, in order.
+    /// The keys that have a row in `rows`, in order.
     names: KeyOrder,
     /// The entries of the hash index: nearly all index entries, so they are stored compactly.
     hashes: BTreeSet<HashEntry>,
     /// All other index entries. They come after the hash index.
-    indexes: BTreeSet<(Index, Bytes)>,
-    /// The values of the entries of the order index.
-    order: NameMap<OrderRecord>,
-    /// Bytes of the values in `order`, of the rows, and of the long keys in `indexes`.
+    indexes: MemoryIndex,
+    codec: RowCodec,
+    /// Bytes of the packed rows in `rows`.
     packed_bytes: usize,
     clock: BTreeMap<ActorId, Entry>,
     frozen: BTreeSet<ActorId>,
@@ -45,8 +54,9 @@ pub struct MemoryPartition {
 /// allocator. An estimate that fits the memory per key in docs/reference/benchmarks.md.
 const ROW_BYTES: usize = 92;
 
-/// Estimated bytes of an index entry that has a key of its own.
-const ENTRY_BYTES: usize = 200;
+/// The longest value of an element in a chunk. Each change of a neighbour copies the value, and
+/// beside a longer one the [`ROW_BYTES`] matter little.
+const ELEMENT_BYTES_MAX: usize = 256;
 
 /// The halves of a hash, and the place of its key: 12 bytes, where a `u64` would be padded to 16.
 type HashEntry = [u32; 3];
@@ -60,14 +70,15 @@ impl MemoryPartition {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             rows: RowMap::new(seed),
-            order: NameMap::new(seed),
+            indexes: MemoryIndex::new(seed),
             ..Self::default()
         }
     }
 
     /// About how many bytes the partition takes.
     pub(super) fn bytes(&self) -> u64 {
-        (self.packed_bytes + self.rows.len() * ROW_BYTES + self.indexes.len() * ENTRY_BYTES) as u64
+        let of_rows = self.packed_bytes + self.rows.len() * ROW_BYTES;
+        (of_rows + self.elements.bytes() + self.indexes.bytes()) as u64
     }
 
     /// Applies a batch. Snapshots that share `disk` do not change.
@@ -95,11 +106,17 @@ impl MemoryPartition {
         }
     }
 
-    fn set(&mut self, key: &[u8], row: Option<&Row>) {
+    fn set(&mut self, key: &[u8], mut row: Option<&Row>) {
         self.damaged.remove(key);
+        if may_be_in_chunk(key) {
+            let encoded = row.and_then(|row| self.codec.encode(row, ELEMENT_BYTES_MAX));
+            self.elements.set(key, encoded.as_ref().map(|of| &of[..]));
+            row = row.filter(|_| encoded.is_none());
+        }
         let Some(place) = self.rows.find(key) else {
             if row.is_some() {
-                let place = self.insert(PackedRow::new(key, row));
+                let packed = PackedRow::new(key, row, &mut self.codec);
+                let place = self.insert(packed);
                 self.names.insert(&self.rows, place);
             }
             return;
@@ -107,7 +124,7 @@ impl MemoryPartition {
         let packed = self.rows.row_mut(place);
         let had_row = packed.has_row();
         self.packed_bytes -= packed.bytes();
-        packed.set(row);
+        packed.set(row, &mut self.codec);
         self.packed_bytes += packed.bytes();
         if row.is_none() {
             self.names.remove(key, place);
@@ -120,7 +137,7 @@ impl MemoryPartition {
     fn change_hash(&mut self, hash: u64, key: &[u8], is_set: bool) {
         let place = match (self.rows.find(key), is_set) {
             (Some(place), _) => place,
-            (None, true) => self.insert(PackedRow::new(key, None)),
+            (None, true) => self.insert(PackedRow::absent(key)),
             (None, false) => return,
         };
         let (entry, entries) = (hash_entry(hash, place), self.rows.mark_mut(place));
@@ -143,35 +160,12 @@ impl MemoryPartition {
         }
     }
 
-    fn change_index(&mut self, change: &IndexChange) {
-        let (key, is_set, value) = (&change.key, change.is_set, &change.value);
-        if change.index == Index::Order {
-            let old = match value {
-                Some(value) => self.order.insert(key, value.clone()),
-                None => self.order.remove(key),
-            };
-            self.packed_bytes += value.as_ref().map_or(0, OrderRecord::bytes);
-            self.packed_bytes -= old.as_ref().map_or(0, OrderRecord::bytes);
-            if old.is_some() == is_set {
-                return;
-            }
-        }
-        match (change.index, is_set) {
-            (Index::Hash(hash), _) => self.change_hash(hash, key, is_set),
-            (index, true) => {
-                let is_new = self.indexes.insert((index, detached(key)));
-                self.packed_bytes += usize::from(is_new) * long_bytes(key.len());
-            }
-            (index, false) => {
-                let was_there = self.indexes.remove(&(index, key.clone()));
-                self.packed_bytes -= usize::from(was_there) * long_bytes(key.len());
-            }
-        }
-    }
-
     fn apply(&mut self, batch: &Batch) {
         for change in &batch.indexes {
-            self.change_index(change);
+            match change.index {
+                Index::Hash(hash) => self.change_hash(hash, &change.key, change.is_set),
+                _ => self.indexes.apply(change),
+            }
         }
         for (actor, entry) in &batch.entries {
             self.clock.insert(*actor, entry.clone());
@@ -189,15 +183,24 @@ impl MemoryPartition {
         self.summary.clone_from(&batch.summary);
     }
 
-    fn row(&self, key: &[u8]) -> Result<Option<Row>, EngineError> {
+    fn check(&self, key: &[u8]) -> Result<(), EngineError> {
         if !self.damaged.is_empty() && self.damaged.contains(key) {
             Err(EngineError::Damaged("checksum does not match"))
         } else {
-            Ok((self.rows.find(key)).and_then(|place| self.rows.row(place).unpack()))
+            Ok(())
         }
     }
 
-    /// At most `count` entries of the hash index from `from` on.
+    fn row(&self, key: &[u8]) -> Result<Option<Row>, EngineError> {
+        self.check(key)?;
+        let in_chunk = may_be_in_chunk(key).then(|| self.elements.get(key));
+        Ok(match in_chunk.flatten() {
+            Some(encoded) => Some(self.codec.decode(encoded)),
+            None => (self.rows.find(key)).and_then(|at| self.rows.row(at).unpack(&self.codec)),
+        })
+    }
+
+    /// The entries of the hash index from `from` on: the first `count`, and perhaps more, in any order.
     fn hashed(&self, from: Bound<(Index, &[u8])>, count: usize) -> Vec<(Index, Bytes)> {
         let first = match from {
             Bound::Unbounded => 0,
@@ -210,8 +213,7 @@ impl MemoryPartition {
         let mut found: Vec<(Index, Bytes)> = Vec::new();
         for &[high, low, place] in self.hashes.range(hash_entry(first, 0)..) {
             let index = Index::Hash(u64::from(high) << u32::BITS | u64::from(low));
-            // Keys with the same hash are not sorted by name, so all of them are read before the
-            // result is cut.
+            // Keys with the same hash are not sorted by name, so all of them are read.
             if found.len() >= count && found.last().is_none_or(|(last, _)| *last != index) {
                 break;
             }
@@ -220,24 +222,31 @@ impl MemoryPartition {
                 found.push((index, Bytes::copy_from_slice(key)));
             }
         }
-        found.sort();
-        found.truncate(count);
         found
     }
 
-    fn keys(&self, from: Bound<&[u8]>) -> impl Iterator<Item = &[u8]> {
-        let places = self.names.places(&self.rows, from);
-        places.map(|place| self.rows.row(place).key())
-    }
-
-    /// The keys after `after` that begin with `prefix`.
-    fn keys_with<'a>(
+    /// The rows after `after` whose names begin with `prefix`, in the order of their names.
+    fn rows_with<'a>(
         &'a self,
         prefix: &'a [u8],
         after: Option<&'a [u8]>,
-    ) -> impl Iterator<Item = &'a [u8]> {
-        self.keys(first_bound(prefix, after))
-            .take_while(move |key| key.starts_with(prefix))
+    ) -> impl Iterator<Item = (Bytes, KeptRow<'a>)> {
+        let (from, first) = (first_bound(prefix, after), after.unwrap_or(&[]).max(prefix));
+        let places = self.names.places(&self.rows, from);
+        let mut own = places.map(|place| self.rows.row(place)).peekable();
+        let is_after = move |(name, _): &ChunkEntry<'_>| Some(name.as_ref()) != after;
+        let mut elements = self.elements.from(first).filter(is_after).peekable();
+        std::iter::from_fn(move || {
+            let is_next = |row: &&PackedRow| {
+                (elements.peek()).is_none_or(|(name, _)| row.key() < name.as_ref())
+            };
+            let named = |name: &[u8]| name.starts_with(prefix).then(|| name.to_vec().into());
+            if let Some(row) = own.next_if(is_next) {
+                return Some((named(row.key())?, KeptRow::Packed(row)));
+            }
+            let (name, encoded) = elements.next()?;
+            Some((named(name.as_ref())?, KeptRow::InChunk(encoded)))
+        })
     }
 
     pub(super) fn hash_of(&self, key: &[u8]) -> u32 {
@@ -253,6 +262,17 @@ impl MemoryPartition {
     pub(super) fn damage(&mut self, key: &[u8]) {
         self.damaged.insert(Bytes::copy_from_slice(key));
     }
+}
+
+/// Whether the row of this name is in a chunk, if the row is short.
+fn may_be_in_chunk(name: &[u8]) -> bool {
+    name.len() <= DELTA_NAME_BYTES_MAX && Name::collection_of(name).is_some()
+}
+
+/// A row where the partition keeps it.
+enum KeptRow<'a> {
+    Packed(&'a PackedRow),
+    InChunk(&'a [u8]),
 }
 
 /// One partition at the time of a snapshot. While the snapshot exists, the next change makes the
@@ -318,12 +338,14 @@ impl<D: KeepsDisks> Reader for D {
     ) -> Result<Vec<(Bytes, Row)>, EngineError> {
         self.read(partition, |disk| {
             let (mut rows, mut bytes) = (Vec::new(), 0);
-            for key in disk.keys(after.map_or(Bound::Unbounded, Bound::Excluded)) {
-                let Some(row) = disk.row(key)? else {
-                    continue;
+            for (key, kept) in disk.rows_with(&[], after) {
+                disk.check(&key)?;
+                let row = match kept {
+                    KeptRow::Packed(row) => row.unpack(&disk.codec).unwrap_or_default(),
+                    KeptRow::InChunk(encoded) => disk.codec.decode(encoded),
                 };
                 bytes += key.len() + row.versions.value_bytes();
-                rows.push((Bytes::copy_from_slice(key), row));
+                rows.push((key, row));
                 if rows.len() >= piece.rows || bytes >= piece.bytes {
                     break;
                 }
@@ -340,8 +362,8 @@ impl<D: KeepsDisks> Reader for D {
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
         self.read(partition, |disk| {
-            let names = disk.keys_with(prefix, after).take(count);
-            Ok(names.map(Bytes::copy_from_slice).collect())
+            let names = disk.rows_with(prefix, after).map(|(name, _)| name);
+            Ok(names.take(count).collect())
         })
     }
 
@@ -353,8 +375,8 @@ impl<D: KeepsDisks> Reader for D {
         count: usize,
     ) -> Result<Vec<Bytes>, EngineError> {
         self.read(partition, |disk| {
-            let names = until_filled(disk.keys_with(prefix, after).take(count));
-            Ok(names.map(Bytes::copy_from_slice).collect())
+            let names = disk.rows_with(prefix, after).map(|(name, _)| name);
+            Ok(until_filled(names.take(count)).collect())
         })
     }
 
@@ -363,12 +385,14 @@ impl<D: KeepsDisks> Reader for D {
         partition: PartitionId,
         key: &[u8],
     ) -> Result<Option<OrderRecord>, EngineError> {
-        self.read(partition, |disk| Ok(disk.order.get(key).cloned()))
+        self.read(partition, |disk| Ok(disk.indexes.order_record(key)))
     }
 
     fn sample(&self, partition: PartitionId, from: u64, count: usize) -> Option<RowSample> {
-        self.read(partition, |disk| Ok(disk.rows.sample(from, count)))
-            .ok()
+        let sample = |disk: &MemoryPartition| {
+            Ok((disk.rows).sample(from, count, |_, hash_entries| *hash_entries > 0))
+        };
+        self.read(partition, sample).ok()
     }
 
     fn indexed(
@@ -379,11 +403,83 @@ impl<D: KeepsDisks> Reader for D {
         count: usize,
     ) -> Result<Vec<(Index, Bytes)>, EngineError> {
         self.read(partition, |disk| {
-            let hashes = disk.hashed(from, count).into_iter();
-            let from = from.map(|(index, key)| (index, Bytes::copy_from_slice(key)));
-            let others = disk.indexes.range((from, Bound::Unbounded)).cloned();
-            let found = hashes.chain(others).take_while(|(index, _)| *index <= last);
-            Ok(found.take(count).collect())
+            let mut found = disk.hashed(from, count);
+            found.retain(|(index, _)| *index <= last);
+            if !matches!(last, Index::Hash(_)) {
+                disk.indexes.find(from, last, count, &mut found);
+            }
+            found.sort();
+            found.truncate(count);
+            Ok(found)
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use netdb_core::object::{CollectionKind, element_row};
+    use rand::rngs::SmallRng;
+    use rand::seq::IndexedRandom;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+    use crate::derived::IndexChange;
+    use crate::engine::samples::row;
+
+    /// The name of a value or of a field, on either side of the longest name in a chunk.
+    fn some_name(rng: &mut SmallRng) -> Bytes {
+        let mut name = vec![b'n'; *[0, 3, 228, 238].choose(rng).unwrap()];
+        name.extend((0..rng.random_range(0..5)).map(|_| rng.random_range(1..4_u8)));
+        match rng.random_range(0..3) {
+            0 => name.into(),
+            key => element_row(&CollectionKind::Hash.collection(&[key]), &name),
+        }
+    }
+
+    /// A row that may fit a chunk or not, by its value and by its residual context.
+    fn some_row(rng: &mut SmallRng, n: u64) -> Option<Row> {
+        let lengths = [0, 16, ELEMENT_BYTES_MAX, ELEMENT_BYTES_MAX + 1];
+        let whole = row(n, *lengths.choose(rng).unwrap());
+        match rng.random_range(0..6) {
+            0 | 1 => None,
+            2 => Some(whole),
+            _ => Some(Row {
+                versions: whole.versions,
+                ..Row::default()
+            }),
+        }
+    }
+
+    #[test]
+    fn rows_and_index_entries_read_the_same_wherever_they_are_kept() {
+        let (rng, partition) = (&mut SmallRng::seed_from_u64(1), PartitionId(0));
+        let disk = Arc::new(MemoryPartition::new(1));
+        let mut kept = Snapshot { partition, disk };
+        let (mut rows, mut entries) = (BTreeMap::new(), BTreeSet::new());
+        for n in 1..5_000 {
+            let (name, row) = (some_name(rng), some_row(rng, n));
+            let entry = (Index::Expiry(n % 3), name.clone());
+            let is_set = !entries.remove(&entry) && entries.insert(entry.clone());
+            let batch = Batch {
+                rows: vec![(name.clone(), row.clone())],
+                indexes: vec![IndexChange::of(entry.0, entry.1, is_set)],
+                ..Batch::default()
+            };
+            MemoryPartition::follow(&mut kept.disk, &batch);
+            assert_eq!(kept.row(partition, &name).unwrap(), row);
+            rows.remove(&name);
+            rows.extend(row.map(|row| (name, row)));
+
+            let (after, bytes) = (some_name(rng), usize::MAX);
+            let found = kept.rows(partition, Some(&after), Piece { rows: 9, bytes });
+            let right = rows.iter().filter(|(name, _)| **name > after).take(9);
+            assert!(found.unwrap().iter().map(|of| (&of.0, &of.1)).eq(right));
+
+            let from = Bound::Excluded((Index::Expiry(1), &after[..]));
+            let found = kept.indexed(partition, from, Index::LAST, 9).unwrap();
+            let from = Bound::Excluded((Index::Expiry(1), after));
+            let right = entries.range((from, Bound::Unbounded)).take(9);
+            assert!(found.iter().eq(right));
+        }
     }
 }

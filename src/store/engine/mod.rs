@@ -23,6 +23,7 @@ mod frozen;
 mod long_names;
 mod masks;
 mod memory;
+mod memory_index;
 mod memory_partition;
 pub(crate) mod note_row;
 mod overlay;
@@ -183,7 +184,7 @@ pub trait Reader: Send + Sync {
         }
     }
 
-    /// Up to `count` rows with versions, in any order, if the engine has them in memory.
+    /// Up to `count` keys of the hash index, in any order, if the engine has them in memory.
     fn sample(&self, _: PartitionId, _from: u64, _count: usize) -> Option<RowSample> {
         None
     }

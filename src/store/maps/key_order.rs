@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
+use super::chunk_map::up_to;
+use super::name_delta::shared_bytes;
 use super::{PackedKey, RowMap, RowPlace};
 
 /// The most places in a run. Each comparison within a run reads a row, so longer runs would slow
@@ -92,14 +94,9 @@ impl KeyOrder {
     }
 }
 
-fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
-    (Bound::Unbounded, Bound::Included(key))
-}
-
 /// The shortest prefix of `high` that is greater than `low`.
 fn between<'a>(low: &[u8], high: &'a [u8]) -> &'a [u8] {
-    let common = low.iter().zip(high).take_while(|(a, b)| a == b).count();
-    &high[..=common]
+    &high[..=shared_bytes(low, high)]
 }
 
 #[cfg(test)]
@@ -134,7 +131,7 @@ mod tests {
                 rows.remove(place);
                 tree.remove(&gone);
             } else if grows && tree.insert(key.clone()) {
-                let place = rows.insert(PackedRow::new(&key, None));
+                let place = rows.insert(PackedRow::absent(&key));
                 order.insert(&rows, place);
             }
             if let Some(moved) = rows.compact() {

@@ -1,16 +1,16 @@
-//! A key and its row in one allocation, if the row is of the usual kind: one short value, or one sum.
+//! A key and its row in one allocation, if the row is of the usual kind: one version with a short value.
 //!
 //! ```text
-//! length u16 | key | node u64 | incarnation u64 | counter u64 | timestamp u64 | form u8 | added | detail | value
+//! length u16 | key | the row as a `RowCodec` encodes it
 //! ```
 //!
-//! A key without a row ends after the key. These bytes never leave the process.
+//! A key without a row ends after the key.
 
-use bytes::{Buf, BufMut, Bytes};
-use netdb_core::clock::{ActorId, Dot, Hlc, NodeId, VersionVector};
-use netdb_core::object::{Decimal, Row, Version, VersionKind, Versions};
+use bytes::Bytes;
+use netdb_core::object::{Row, Version};
 
-use super::PackedKey;
+use super::row_codec::EncodedRow;
+use super::{PackedKey, RowCodec};
 
 /// A longer key or value is shared with its readers. A shorter one is copied faster than a reference
 /// count moves from one core to another.
@@ -22,17 +22,6 @@ const DETACHED_BYTES_MAX: usize = 16 * 1024;
 
 /// Bytes of the key's length.
 const LENGTH_BYTES: usize = size_of::<u16>();
-
-/// Most bytes before the value: dot, timestamp, form, the time of the addition and a sum.
-const HEADER_BYTES_MAX: usize = 4 * 8 + 1 + 8 + 16;
-
-/// The values of the `form` byte. They say whether the detail is absent, an expiry time or a sum.
-const LASTING: u8 = 0;
-const EXPIRING: u8 = 1;
-const SUM: u8 = 2;
-
-/// A flag in the `form` byte: the time at which the element was added follows.
-const ADDED: u8 = 0x80;
 
 /// A key as it is kept in memory, and its row if it has one.
 #[derive(Clone, Debug)]
@@ -49,8 +38,17 @@ impl Default for PackedRow {
 }
 
 impl PackedRow {
-    pub(crate) fn new(key: &[u8], row: Option<&Row>) -> Self {
-        match flat(key, row, &mut [0; HEADER_BYTES_MAX]) {
+    /// A key without a row.
+    pub(crate) fn absent(key: &[u8]) -> Self {
+        Self::new(key, None, &mut RowCodec::default())
+    }
+
+    pub(crate) fn new(key: &[u8], row: Option<&Row>, codec: &mut RowCodec) -> Self {
+        Self::of(key, row, flat(key, row, codec))
+    }
+
+    fn of(key: &[u8], row: Option<&Row>, encoded: Option<EncodedRow<'_>>) -> Self {
+        match encoded {
             Some([header, value]) => {
                 let length = (key.len() as u16).to_ne_bytes();
                 Self::Flat([&length[..], key, header, value].concat().into())
@@ -87,7 +85,7 @@ impl PackedRow {
     }
 
     /// Whether a version may have this value. Every version may have the empty one.
-    pub(super) fn may_have(&self, value: &[u8]) -> bool {
+    pub(crate) fn may_have(&self, value: &[u8]) -> bool {
         match self {
             Self::Flat(bytes) => bytes.ends_with(value) && self.has_row(),
             Self::Whole(whole) => (whole.1.iter().flat_map(|row| row.versions.iter()))
@@ -96,10 +94,9 @@ impl PackedRow {
     }
 
     /// Replaces the row; in place if the new one is as long.
-    pub(crate) fn set(&mut self, row: Option<&Row>) {
-        let mut header = [0; HEADER_BYTES_MAX];
+    pub(crate) fn set(&mut self, row: Option<&Row>, codec: &mut RowCodec) {
         let start = LENGTH_BYTES + self.key().len();
-        match (flat(self.key(), row, &mut header), &mut *self) {
+        match (flat(self.key(), row, codec), &mut *self) {
             (Some([header, value]), Self::Flat(bytes))
                 if bytes.len() == start + header.len() + value.len() =>
             {
@@ -108,40 +105,16 @@ impl PackedRow {
                 back.copy_from_slice(value);
             }
             (None, Self::Whole(whole)) => whole.1 = row.map(detached_row),
-            _ => *self = Self::new(self.key(), row),
+            (encoded, _) => *self = Self::of(self.key(), row, encoded),
         }
     }
 
-    pub(crate) fn unpack(&self) -> Option<Row> {
-        let mut rest = match self {
-            Self::Flat(bytes) => Some(key_and_rest(bytes).1).filter(|rest| !rest.is_empty())?,
-            Self::Whole(whole) => return whole.1.clone(),
-        };
-        let actor = ActorId {
-            node: NodeId(rest.get_u64_ne()),
-            incarnation: rest.get_u64_ne(),
-        };
-        let (n, hlc, form) = (rest.get_u64_ne(), Hlc(rest.get_u64_ne()), rest.get_u8());
-        let added = (form & ADDED != 0).then(|| Hlc(rest.get_u64_ne()));
-        let form = form & !ADDED;
-        let sum = (form == SUM).then(|| Decimal::of_units(rest.get_i128_ne()));
-        let version = Version {
-            hlc,
-            part: sum.map(|sum| {
-                Box::new(VersionKind::Sum {
-                    epoch: None,
-                    sum,
-                    ends_at_ms: None,
-                })
-            }),
-            expire_at_ms: (form == EXPIRING).then(|| rest.get_u64_ne()),
-            value: Bytes::copy_from_slice(rest),
-            added,
-        };
-        Some(Row {
-            versions: Versions::one(Dot { actor, n }, version),
-            residual: VersionVector::new(),
-        })
+    /// The row, by the codec that has packed it.
+    pub(crate) fn unpack(&self, codec: &RowCodec) -> Option<Row> {
+        match self {
+            Self::Flat(bytes) => self.has_row().then(|| codec.decode(key_and_rest(bytes).1)),
+            Self::Whole(whole) => whole.1.clone(),
+        }
     }
 
     /// About how many bytes its allocations take.
@@ -197,73 +170,25 @@ fn key_and_rest(flat: &[u8]) -> (&[u8], &[u8]) {
 }
 
 /// The header and the value of a row, if it has a flat form.
-fn flat<'a>(
-    key: &[u8],
-    row: Option<&'a Row>,
-    header: &'a mut [u8; HEADER_BYTES_MAX],
-) -> Option<[&'a [u8]; 2]> {
-    if key.len() > COPIED_BYTES_MAX {
-        return None;
+fn flat<'a>(key: &[u8], row: Option<&'a Row>, codec: &'a mut RowCodec) -> Option<EncodedRow<'a>> {
+    match row {
+        _ if key.len() > COPIED_BYTES_MAX => None,
+        Some(row) => codec.encode(row, COPIED_BYTES_MAX),
+        None => Some([&[], &[]]),
     }
-    let Some(row) = row else {
-        return Some([&[], &[]]);
-    };
-    let (
-        Dot { actor, n },
-        Version {
-            hlc,
-            expire_at_ms,
-            value,
-            part,
-            added,
-        },
-    ) = row.versions.iter().next()?;
-    if row.versions.len() > 1 || !row.residual.is_empty() || value.len() > COPIED_BYTES_MAX {
-        return None;
-    }
-    let mut free = &mut header[..];
-    for word in [actor.node.0, actor.incarnation, n, hlc.0] {
-        free.put_u64_ne(word);
-    }
-    let mut put_form = |form| match added {
-        None => free.put_u8(form),
-        Some(added) => {
-            free.put_u8(form | ADDED);
-            free.put_u64_ne(added.0);
-        }
-    };
-    match (part.as_deref(), expire_at_ms) {
-        (None, None) => put_form(LASTING),
-        (None, Some(at_ms)) => {
-            put_form(EXPIRING);
-            free.put_u64_ne(*at_ms);
-        }
-        (
-            Some(VersionKind::Sum {
-                epoch: None,
-                sum,
-                ends_at_ms: None,
-            }),
-            None,
-        ) => {
-            put_form(SUM);
-            free.put_i128_ne(sum.units());
-        }
-        _ => return None,
-    }
-    let used = HEADER_BYTES_MAX - free.len();
-    Some([&header[..used], value])
 }
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::clock::{ActorId, Dot, Hlc, NodeId};
+    use netdb_core::object::{Decimal, VersionKind, Versions};
     use proptest::collection::vec;
     use proptest::prelude::*;
 
     use super::*;
 
     fn dots() -> impl Strategy<Value = Dot> {
-        any::<[u64; 3]>().prop_map(|[node, incarnation, n]| Dot {
+        (0..3_u64, 0..9_u64, any::<u64>()).prop_map(|(node, incarnation, n)| Dot {
             actor: ActorId {
                 node: NodeId(node),
                 incarnation,
@@ -282,8 +207,8 @@ mod tests {
                 })
             },
         );
-        // With these lengths, rows of different forms are equally long.
-        let lengths = prop::sample::select(&[0, 8, 16, COPIED_BYTES_MAX + 1][..]);
+        // With these lengths, rows with different headers are often equally long.
+        let lengths = prop::sample::select(&[0, 1, 10, COPIED_BYTES_MAX + 1][..]);
         let versions = (
             any::<(u64, Option<u64>, Option<u64>)>(),
             lengths,
@@ -313,12 +238,12 @@ mod tests {
             rows in vec(prop::option::weighted(0.9, rows()), 50),
         ) {
             let key = vec![7; length];
-            let mut packed = PackedRow::new(&key, None);
+            let (mut packed, mut codec) = (PackedRow::absent(&key), RowCodec::default());
             for row in rows {
-                packed.set(row.as_ref());
+                packed.set(row.as_ref(), &mut codec);
                 prop_assert!(packed.key() == key);
                 prop_assert!(packed.has_row() == row.is_some() && !packed.is_vacant());
-                prop_assert_eq!(packed.unpack(), row);
+                prop_assert_eq!(packed.unpack(&codec), row);
             }
         }
     }
@@ -338,7 +263,7 @@ mod tests {
                 versions: Versions::one(Dot::default(), version),
                 ..Row::default()
             };
-            let _packed = PackedRow::new(b"key", Some(&row));
+            let _packed = PackedRow::new(b"key", Some(&row), &mut RowCodec::default());
             drop(row);
             assert!(buffer.is_unique(), "{length}");
         }

@@ -146,21 +146,22 @@ impl<M: Default> RowMap<M> {
         places.filter(|place| !self.row(*place).is_vacant())
     }
 
-    /// Samples `count` places from the cursor `from` on. Returns the names of their rows with
-    /// versions, and the next cursor. The places are scattered, because adjacent rows have about
-    /// the same age.
-    pub(crate) fn sample(&self, from: u64, count: usize) -> RowSample {
+    /// Samples `count` places from the cursor `from` on. Returns the names of the wanted rows, and
+    /// the next cursor. The places are scattered, because adjacent rows have about the same age.
+    pub(crate) fn sample(
+        &self,
+        from: u64,
+        count: usize,
+        is_wanted: impl Fn(&PackedRow, &M) -> bool,
+    ) -> RowSample {
         const PRIME: u64 = 4_294_967_291;
         let all = self.rows.len() as u64;
         let end = all.min(from.saturating_add(count as u64));
-        let rows = (from..end).map(|step| self.row((step * PRIME % all) as RowPlace));
-        let rows = Vec::from_iter(rows.filter(|row| !row.is_vacant()));
-        rows.iter().for_each(|row| row.touch());
-        let names = Vec::from_iter(
-            rows.iter()
-                .filter(|row| row.may_have(&[]))
-                .map(|row| row.key()),
-        );
+        let places = Vec::from_iter((from..end).map(|step| (step * PRIME % all) as RowPlace));
+        places.iter().for_each(|place| self.row(*place).touch());
+        let rows = (places.into_iter()).map(|place| (self.row(place), self.mark(place)));
+        let wanted = rows.filter(|(row, mark)| !row.is_vacant() && is_wanted(row, mark));
+        let names = Vec::from_iter(wanted.map(|(row, _)| row.key()));
         let mut joined = Bytes::from(names.concat());
         (
             names
@@ -209,7 +210,7 @@ mod tests {
                     let row = map.remove(place);
                     prop_assert_eq!(row.key(), &key);
                 } else {
-                    let place = map.insert(PackedRow::new(&key, None));
+                    let place = map.insert(PackedRow::absent(&key));
                     prop_assert_eq!(std::mem::replace(map.mark_mut(place), length), 0);
                     model.insert(key, place);
                 }
@@ -225,7 +226,7 @@ mod tests {
     fn a_map_that_has_lost_most_rows_gives_their_places_back() {
         let mut map = RowMap::<u32>::new(1);
         for n in 0..1_000_u32 {
-            let place = map.insert(PackedRow::new(&n.to_le_bytes(), None));
+            let place = map.insert(PackedRow::absent(&n.to_le_bytes()));
             *map.mark_mut(place) = n;
         }
         assert_eq!(map.compact(), None);
@@ -248,9 +249,9 @@ mod tests {
         let mut keys = (0_u64..).map(u64::to_le_bytes);
         let pair = keys.find_map(|key| Some([seen.insert(map.hash(&key), key)?, key]));
         let [one, other] = pair.unwrap();
-        let first = map.insert(PackedRow::new(&one, None));
+        let first = map.insert(PackedRow::absent(&one));
         assert_eq!(map.find(&other), None);
-        let second = map.insert(PackedRow::new(&other, None));
+        let second = map.insert(PackedRow::absent(&other));
         map.remove(first);
         assert_eq!((map.find(&one), map.find(&other)), (None, Some(second)));
     }

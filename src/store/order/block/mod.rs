@@ -7,6 +7,7 @@
 //! length = u16 below FFFF, or FFFF | u32
 //! ```
 
+mod packed;
 mod patch;
 
 use std::ops::Range;
@@ -186,6 +187,10 @@ impl OrderBlock {
     /// Where a slot begins, or would begin after the last one.
     fn start(&self, at: usize) -> usize {
         self.starts.get(at).copied().unwrap_or(self.encoded.len())
+    }
+
+    fn slot_as_stored(&self, at: usize) -> &[u8] {
+        &self.encoded[self.start(at)..self.start(at + 1)]
     }
 
     pub(super) fn insert(&mut self, at: usize, slot: BlockSlot<'_>) {

@@ -14,10 +14,6 @@ impl OrderBlock {
     /// The most [bytes](Self::bytes) of a block that is patched. Only long keys make a larger one.
     pub const PATCHED_BYTES_MAX: usize = 8 * 1024;
 
-    fn slot_as_stored(&self, at: usize) -> &[u8] {
-        &self.encoded[self.start(at)..self.start(at + 1)]
-    }
-
     /// The patch that turns `old` into this block. Both blocks must be within the
     /// [limit](Self::PATCHED_BYTES_MAX).
     pub fn patch_from(&self, old: &Self) -> Vec<u8> {

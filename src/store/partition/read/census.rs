@@ -86,7 +86,7 @@ impl Partition {
         {
             names.retain(|name| {
                 Namespace::of_row(name) == namespace
-                    && matches!(Name::of(name), Name::Value | Name::Element { .. })
+                    && !matches!(Name::of(name), Name::End | Name::Page)
             });
             return Ok((names, next));
         }

@@ -16,7 +16,7 @@ use super::collections::KnownCollections;
 use crate::budget::Share;
 use crate::derived::Totals;
 use crate::engine::{Batch, WARMED_MAX};
-use crate::maps::{PackedRow, RowMap, RowPlace};
+use crate::maps::{PackedRow, RowCodec, RowMap, RowPlace};
 
 /// About how many bytes a row takes besides its packed form: its place in a map that is half full,
 /// and the rounding of its allocations.
@@ -30,6 +30,10 @@ const PASSED_MAX: usize = 64;
 /// both ends of a few huge queues.
 const COLLECTION_BYTES_FREE: usize = 96 * 1024;
 
+/// The bytes of cached collections above an engine in memory, where a miss costs no read of a disk:
+/// enough for the paths to both ends of one huge queue.
+const COLLECTION_BYTES_IN_MEMORY: usize = 20 * 1024;
+
 /// When memory is short, collections get at most a quarter of the partition's cache.
 const COLLECTIONS_PART: usize = 4;
 
@@ -38,6 +42,7 @@ const COLLECTIONS_PART: usize = 4;
 pub(super) struct Cache {
     /// A row is marked if it was read or written since the clock hand last passed.
     rows: RowMap<Cell<bool>>,
+    codec: RowCodec,
     /// The place at which the clock hand stands.
     hand: RowPlace,
     /// How many of the keys have no row.
@@ -53,6 +58,7 @@ impl Cache {
     pub(super) fn new(share: Share, totals: &Totals, seed: u64) -> Self {
         Self {
             rows: RowMap::new(seed),
+            codec: RowCodec::default(),
             hand: 0,
             absent: 0,
             stored: totals.rows,
@@ -70,6 +76,11 @@ impl Cache {
             used.set(true);
         }
         Some(self.rows.row(place))
+    }
+
+    /// Unpacks a row of this cache.
+    pub(super) fn unpack(&self, row: &PackedRow) -> Option<Row> {
+        row.unpack(&self.codec)
     }
 
     /// Reads the memory of rows that are about to be looked up, so that the misses overlap.
@@ -109,9 +120,12 @@ impl Cache {
     }
 
     fn collection_bytes(&self) -> usize {
-        self.collections
-            .bytes()
-            .saturating_sub(COLLECTION_BYTES_FREE)
+        let free = if self.is_off() {
+            COLLECTION_BYTES_IN_MEMORY
+        } else {
+            COLLECTION_BYTES_FREE
+        };
+        self.collections.bytes().saturating_sub(free)
     }
 
     /// Applies a committed batch.
@@ -136,11 +150,11 @@ impl Cache {
                 let cached = self.rows.row_mut(place);
                 let before = cost(cached);
                 self.absent -= usize::from(!cached.has_row());
-                cached.set(row);
+                cached.set(row, &mut self.codec);
                 (before, cost(cached))
             }
             None => {
-                let place = self.rows.insert(PackedRow::new(key, row));
+                let place = self.rows.insert(PackedRow::new(key, row, &mut self.codec));
                 (0, cost(self.rows.row(place)))
             }
         };
@@ -245,7 +259,8 @@ mod tests {
 
     #[test]
     fn rows_in_use_outlive_others() {
-        let budget = RowBudget::new(100 * cost(&PackedRow::new(&key(0), Some(&row(10)))));
+        let packed = PackedRow::new(&key(0), Some(&row(10)), &mut RowCodec::default());
+        let budget = RowBudget::new(100 * cost(&packed));
         let mut cache = Cache::new(budget.share(), &Totals::default(), 0);
         for n in 0..10_000u64 {
             cache.put(&key(n), Some(&row(10)));

@@ -353,7 +353,7 @@ impl RowTable {
     pub(super) fn cached(&self) -> Vec<(Bytes, Option<Row>)> {
         let cache = self.cache.lock();
         let rows = cache.iter();
-        rows.map(|row| (Bytes::copy_from_slice(row.key()), row.unpack()))
+        rows.map(|row| (Bytes::copy_from_slice(row.key()), cache.unpack(row)))
             .collect()
     }
 }

@@ -16,7 +16,7 @@ use crate::derived::Index;
 use crate::elements::CollectionStats;
 use crate::engine::{EngineError, Reader};
 use crate::error::StoreError;
-use crate::maps::RowSample;
+use crate::maps::{PackedRow, RowSample};
 use crate::order::OrderRecord;
 
 impl RowTable {
@@ -31,9 +31,10 @@ impl RowTable {
         }
     }
 
-    /// A sample of row names; none unless all rows are in memory.
+    /// A sample of the names of rows or collections; none unless all rows are in memory.
     pub(crate) fn sample(&self, from: u64, count: usize) -> Option<RowSample> {
-        let cached = self.cache.lock().all().map(|rows| rows.sample(from, count));
+        let has_versions = |row: &PackedRow, _: &_| row.may_have(&[]);
+        let cached = (self.cache.lock().all()).map(|rows| rows.sample(from, count, has_versions));
         cached.or_else(|| self.stored().sample(self.id, from, count))
     }
 
@@ -65,7 +66,7 @@ impl RowTable {
         if self.caches_rows {
             let cache = self.cache.lock();
             match cache.get(key) {
-                Some(row) => return Ok(row.unpack()),
+                Some(row) => return Ok(cache.unpack(row)),
                 None if cache.has_all() => return Ok(None),
                 None => {}
             }

@@ -6,4 +6,5 @@ mod collections;
 mod dropping;
 mod engine_failure;
 mod fetching;
+mod memory;
 mod removal;
