@@ -101,6 +101,8 @@ impl Partition {
             return Ok(Applied::Refused(Refusal::Frozen));
         }
         match stage.take_shelf() {
+            // Pushes have brought all writes meanwhile, so a merge would read every row in vain.
+            Some(_) if self.is_covering(&end.clock) => Ok(Applied::Duplicate),
             Some((shelf, live)) => {
                 self.begin_arrival(shelf, live, end.clock, RenamedActors::default())
             }
@@ -108,6 +110,13 @@ impl Partition {
                 .take_whole(&stage, &RenamedActors::default(), &end.clock, wall_ms)
                 .map(|(applied, _)| applied),
         }
+    }
+
+    /// Whether this copy is whole, and another copy with this clock can add nothing to it.
+    fn is_covering(&self, clock: &Clock) -> bool {
+        let mut advance = Advance::new(&self.clock);
+        advance.join(clock);
+        advance.is_empty() && self.is_whole()
     }
 
     /// Merges all rows of another copy, and counts what happened to them. `clock` is its whole

@@ -54,6 +54,20 @@ pub(in super::super) fn n40_a_key_shows_at_once_what_arrived() {
 }
 
 #[test]
+fn a_copy_is_not_merged_if_pushes_have_brought_its_writes_meanwhile() {
+    let (mut a, mut c) = (replica(1), small(3));
+    let pushes = KEYS.map(|key| a.put(key, "a"));
+    let (pieces, end) = full(&a, &c.full_request(), session());
+    for piece in pieces {
+        c.partition.stage(piece).unwrap();
+    }
+    pushes.iter().for_each(|push| c.take(push));
+    let applied = c.partition.apply_full(end, NOON_MS).unwrap();
+    assert_eq!((applied, c.partition.staged()), (Applied::Duplicate, None));
+    assert_eq!(c.live(), a.live());
+}
+
+#[test]
 fn writes_meanwhile_replace_what_arrived() {
     let (mut a, _, _) = source();
     let mut c = small(3);
