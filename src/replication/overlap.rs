@@ -10,7 +10,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::clock::{Dot, NodeId, VersionVector};
 use netdb_core::consistency::Durability;
-use netdb_core::object::{CollectionKind, Name, Version, VersionKind, Versions, shared_key_of};
+use netdb_core::object::{
+    CollectionKind, Name, Version, VersionKind, Versions, key_of, shared_key_of, value_row,
+};
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
 use serde::{Deserialize, Serialize};
@@ -37,8 +39,8 @@ pub enum Review {
     /// A `Write` that a failed owner may have made too, before this time in milliseconds since the Unix
     /// epoch. Every owner remembers it as a [`RepeatedWrite`].
     Repeat(u64),
-    /// The last push of a `Deletion`. It also removes the elements that decisions have added meanwhile,
-    /// because such a decision may depend on the deleted ones.
+    /// The last push of a `Deletion`. It also removes the value or the elements that decisions have given the
+    /// key meanwhile, because such a decision may depend on what is deleted.
     DeletionEnd,
     /// A `Write` whose value must replace those of overlapping writes, whatever their timestamps: the first
     /// writer has counted the element as new, or the command writes other elements too.
@@ -77,7 +79,7 @@ pub struct Overlap {
     push: Arc<Push>,
     review: Review,
     was_there: Option<bool>,
-    /// Whether the end of a deletion removes elements that decisions have added.
+    /// Whether the end of a deletion removes rows that decisions have added.
     deletes_other_rows: bool,
     length: Option<u64>,
     losers: VersionVector,
@@ -163,7 +165,8 @@ impl Overlap {
     /// Notes which writes the copy has, because those that come later must outlast a deletion, and
     /// are missing from the length of a list.
     pub fn note_earlier(&mut self, copy: &Partition) {
-        let is_needed = self.deleted_collection().is_some() || self.length.is_some();
+        let is_needed =
+            self.deleted_collection().is_some() || self.ends_deletion() || self.length.is_some();
         self.earlier = is_needed.then(|| copy.clock().base_vector());
     }
 
@@ -212,9 +215,34 @@ impl Overlap {
         Name::collection_of(&self.push.key).filter(|_| is_deletion)
     }
 
-    /// The collection that is empty for the writer after this write.
-    pub fn emptied_collection(&self) -> Option<&[u8]> {
-        (self.deleted_collection()).filter(|_| self.review == Review::DeletionEnd)
+    /// Whether the key has no elements for the writer after this write.
+    pub fn ends_deletion(&self) -> bool {
+        self.review == Review::DeletionEnd
+    }
+
+    /// The rows of a copy that a deletion may have missed: those of its collection, and at its end all
+    /// other rows of its key.
+    fn deleted_rows(&self, copy: &Partition) -> Result<Vec<Bytes>, StoreError> {
+        let (mut rows, key) = (Vec::new(), shared_key_of(&self.push.key));
+        if self.ends_deletion() && self.deleted_collection().is_some() {
+            rows.push(value_row(key.clone()));
+        }
+        for kind in CollectionKind::ALL {
+            let is_own = self.deleted_collection().is_some() && kind.is_of(&self.push.key);
+            if !is_own && !self.ends_deletion() {
+                continue;
+            }
+            // A collection that the writer has not seen must go as a whole, however large it is.
+            let all = usize::try_from(copy.elements(kind, &key)?.rows).unwrap_or(usize::MAX);
+            if all > 0 {
+                let (collection, count) = (
+                    kind.collection(&key),
+                    if is_own { ELEMENTS_MAX } else { all },
+                );
+                rows.extend(copy.row_names(&collection, Some(&collection), count)?);
+            }
+        }
+        Ok(rows)
     }
 
     fn delete(&mut self, dot: Dot, version: &Version) {
@@ -232,31 +260,28 @@ impl Overlap {
         copy: &mut Partition,
         wall_ms: u64,
     ) -> Result<Vec<Push>, StoreError> {
-        let mut rows = vec![self.push.key.clone()];
+        let is_element = self.deleted_collection().is_some();
+        let mut rows = Vec::from_iter((!is_element).then(|| self.push.key.clone()));
         // A deletion that is ordered after one element of another command must also remove that
         // command's other elements.
-        if let Some(collection) = self.deleted_collection() {
-            let all = copy.row_names(collection, Some(collection), ELEMENTS_MAX)?;
-            rows.clear();
-            for row in all {
-                let versions = copy.versions(&row)?;
-                if versions.claims().next().is_some() {
-                    continue;
-                }
-                for (dot, version) in versions.iter() {
-                    // Later writes may be here already, and must stay: the writer's own, those that
-                    // came after the deletion, and those acknowledged while this referee stood still.
-                    let has_followed = !view.may_be_group(dot.actor.node)
-                        && (self.earlier.as_ref()).is_some_and(|earlier| !earlier.contains(dot));
-                    let is_later = dot.actor == self.push.dot.actor
-                        || has_followed
-                        || version.hlc.wall_ms() > self.latest_ms;
-                    if !is_later && !is_of_far_member(view, dot) {
-                        self.losers.add(dot);
-                    }
-                }
-                rows.push(row);
+        for row in self.deleted_rows(copy)? {
+            let versions = copy.versions(&row)?;
+            if versions.claims().next().is_some() {
+                continue;
             }
+            for (dot, version) in versions.iter() {
+                // Later writes may be here already, and must stay: the writer's own, those that
+                // came after the deletion, and those acknowledged while this referee stood still.
+                let has_followed = !view.may_be_group(dot.actor.node)
+                    && (self.earlier.as_ref()).is_some_and(|earlier| !earlier.contains(dot));
+                let is_later = dot.actor == self.push.dot.actor
+                    || has_followed
+                    || version.hlc.wall_ms() > self.latest_ms;
+                if !is_later && !is_of_far_member(view, dot) {
+                    self.losers.add(dot);
+                }
+            }
+            rows.push(row);
         }
         let mut removals = Vec::new();
         for row in rows {
@@ -296,8 +321,7 @@ impl Overlap {
         self.was_there = was_there(&push, versions, wall_ms);
         // A row that a pop has claimed is left to the settling of that claim. The rows of a stream
         // depend on each other, so only the end of a deletion removes any.
-        let is_in_stream =
-            CollectionKind::Stream.is_of(&push.key) && self.review != Review::DeletionEnd;
+        let is_in_stream = CollectionKind::Stream.is_of(&push.key) && !self.ends_deletion();
         if versions.claims().next().is_some() || is_in_stream {
             return;
         }
@@ -317,7 +341,7 @@ impl Overlap {
             && own.is_none_or(|own| own.part.is_none())
             && (versions.dots()).any(|dot| is_unseen(dot) && view.may_be_group(dot.actor.node));
         let takes_all = matches!(self.review, Review::Removal | Review::Deletion)
-            || self.deleted_collection().is_some()
+            || self.ends_deletion()
             || may_be_rewrite;
         for (dot, version) in versions.iter() {
             // A version that the writer has seen does not overlap, and writes of two regions merge.
@@ -388,13 +412,8 @@ impl Overlap {
         view: &View,
         copy: &Partition,
     ) -> Result<(), StoreError> {
-        let Some(collection) = self.emptied_collection() else {
-            return Ok(());
-        };
-        if let Name::Collection(kind) = Name::of(collection)
-            && copy.elements(kind, &shared_key_of(&self.push.key))?.rows > 0
-        {
-            for row in copy.row_names(collection, Some(collection), ELEMENTS_MAX)? {
+        if self.ends_deletion() {
+            for row in self.deleted_rows(copy)? {
                 self.meet_element(view, &copy.versions(&row)?);
             }
         }
@@ -406,7 +425,7 @@ impl Overlap {
     pub fn meet_concurrent_element(&mut self, view: &View, versions: &Versions) {
         let kinds = [CollectionKind::List, CollectionKind::SortedSet];
         let is_ordered = kinds.iter().any(|kind| kind.is_of(&self.push.key));
-        let is_open = self.emptied_collection().is_some() && versions.claims().next().is_none();
+        let is_open = self.ends_deletion() && versions.claims().next().is_none();
         for (dot, version) in versions.iter().filter(|_| is_open) {
             if (is_ordered || version.added.is_some())
                 && !self.push.context.contains(dot)
@@ -418,7 +437,7 @@ impl Overlap {
         }
     }
 
-    /// Another element of the emptied collection has these versions. Those of plain writes depend on
+    /// Another row of the deleted key has these versions. Those of plain writes depend on
     /// nothing, so they count as later than the deletion.
     fn meet_element(&mut self, view: &View, versions: &Versions) {
         let is_claimed = versions.claims().next().is_some();
@@ -445,10 +464,11 @@ impl Overlap {
         {
             self.meet(view, &decided.versions, wall_ms);
         }
-        if self.emptied_collection().is_some() {
-            let collection = Name::collection_of(&push.key);
+        if self.ends_deletion() {
+            let key = key_of(&push.key);
+            let has_content = |row: &[u8]| !matches!(Name::of(row), Name::End | Name::Page);
             let is_other =
-                |of: &&Push| of.key != push.key && Name::collection_of(&of.key) == collection;
+                |of: &&Push| of.key != push.key && key_of(&of.key) == key && has_content(&of.key);
             (all.filter(is_other)).for_each(|decided| self.meet_element(view, &decided.versions));
         }
     }

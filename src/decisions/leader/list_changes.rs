@@ -47,7 +47,7 @@ impl ListChanges {
             return;
         }
         let key = key_of(&overlap.push().key).into_owned();
-        if overlap.emptied_collection().is_some() {
+        if overlap.ends_deletion() {
             self.0.retain(|change| change.key != key);
         }
         let changes = self.0.iter().filter(|change| change.key == key);

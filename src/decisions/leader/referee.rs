@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::Dot;
 use netdb_core::machine::Instant;
-use netdb_core::object::{Ticket, shared_key_of, value_row};
+use netdb_core::object::{Ticket, key_of, shared_key_of, value_row};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{DecisionBatch, LATE_AFTER, LoggedDecision, Overlap};
 use netdb_store::{InjectedFault, Partition};
@@ -105,9 +105,11 @@ impl Leadership {
             return;
         }
         let rows = BTreeSet::<Bytes>::from_iter(overlaps.iter().map(|of| of.push().key.clone()));
-        let has_deletion = overlaps.iter().any(|of| of.emptied_collection().is_some());
+        let ends = overlaps.iter().filter(|of| of.ends_deletion());
+        let deleted = BTreeSet::from_iter(ends.map(|of| shared_key_of(&of.push().key)));
+        let is_deleted = |row: &[u8]| !deleted.is_empty() && deleted.contains(&*key_of(row));
         let pending = super::pending(raft, self.open.as_ref());
-        let pending = pending.filter(|push| has_deletion || rows.contains(&push.key));
+        let pending = pending.filter(|push| rows.contains(&push.key) || is_deleted(&push.key));
         // A push has the whole row, so the last one stands for those before it.
         let last = BTreeMap::from_iter(pending.map(|push| (&push.key, push)));
         (self.referee.last_writes).retain(|_, of| of.shown_at.is_none_or(|at| at > raft.applied()));
