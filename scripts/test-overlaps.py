@@ -3,8 +3,8 @@
 
 For each type it takes every pair of the commands below, on a key that exists and on one that does not.
 It runs both orders through one connection, and then sends the pair to two nodes at once, many times.
-The two replies and the data on all nodes must be those of one order. Two differences from Redis
-in docs/reference/concurrent-writes.md are printed and counted, but do not fail the run.
+The two replies and the data on all nodes must be those of one order. One difference from Redis
+in docs/reference/concurrent-writes.md is printed and counted, but does not fail the run.
 
 Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
 Each command also meets the deletion of a key that is large enough for a range.
@@ -29,14 +29,13 @@ from harness.processes import new_folder, run_main, wait_until
 from harness.resp import Client, Refused, encoded
 
 # K is the key, L is a second key with the same tag, and V is a value that differs between the two commands.
-OF_ANY_TYPE = ["DEL K", "SET K V", "EXPIRE K 5000", "EXPIRE K 4000 NX", "EXPIRE K 0", "PERSIST K", "RENAME K L", "COPY K L REPLACE"]
+OF_ANY_TYPE = ["DEL K", "DEL K L", "SET K V", "EXPIRE K 5000", "EXPIRE K 4000 NX", "EXPIRE K 0", "PERSIST K", "RENAME K L", "COPY K L REPLACE"]
 
 # What the key has at first, and the commands.
 TYPES = {
     "string": ("SET K old EX 9000", [
         "SET K V EX 7000", "SET K V NX", "SET K V XX", "SET K V KEEPTTL", "SET K V GET", "GETDEL K",
-        "GETEX K EX 3000", "APPEND K V", "SETRANGE K 1 V", "SETBIT K 3 1", "MSET K V L V", "MSETNX K V L V",
-        "DEL K L"]),
+        "GETEX K EX 3000", "APPEND K V", "SETRANGE K 1 V", "SETBIT K 3 1", "MSET K V L V", "MSETNX K V L V"]),
     "number": ("INCRBY K 5", ["INCR K", "INCRBYFLOAT K 0.5", "SET K 100", "GETSET K 200", "GETDEL K", "APPEND K 1"]),
     "set": ("SADD K a b", [
         "SADD K a", "SADD K c", "SADD K c d", "SREM K a", "SREM K c", "SREM K a b", "SMOVE K L a",
@@ -108,7 +107,7 @@ def data(client, tags):
 
 def prepared(client, before, number):
     tags = [next(TAGS) for _ in range(number)]
-    client.all(words(before, tag) for tag in tags)
+    client.all(words(command, tag) for tag in tags for command in before.split(";"))
     return tags
 
 
@@ -141,9 +140,7 @@ def is_known(pair, end, right):
     """Whether the manual names this difference from Redis."""
     names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
     has_right_data = any(end[1] == state for _, state in right)
-    # The second key is missing at first, so no deletion of it reaches the primary.
-    misses_new_key = "DEL K L" in pair and bool(names & {"COPY", "MSET", "MSETNX", "RENAME"})
-    return misses_new_key or names == {"EXPIRE", "RENAME"} and has_right_data
+    return names == {"EXPIRE", "RENAME"} and has_right_data
 
 
 def beside_script(clients, others, before, pair):
@@ -168,6 +165,18 @@ def slow_pairs_of(commands):
 def large(name):
     existing, commands = TYPES[name]
     return existing + "".join(FILLERS[name].replace("#", str(at)) for at in range(LARGE)), commands
+
+
+def check_other_types(client, names, run):
+    """Checks `DEL K L` beside a RENAME, where L has another type than K."""
+    wrong = 0
+    for one, other in permutations(names, 2):
+        before = f"{TYPES[one][0]}; {TYPES[other][0].replace(' K ', ' L ')}"
+        pair = ("DEL K L", "RENAME K L")
+        right = orders(client, before, pair)
+        wrong += sum(end not in right for end in run(before, pair))
+    print(f"{wrong} deletions beside a RENAME to another type fit no order")
+    return wrong
 
 
 def check_pairs(client, types, what, pairs, run):
@@ -269,6 +278,7 @@ def main():
             [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()] for _ in range(2))
         check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type])
         wrong = check("overlapping pairs", pairs_of, partial(overlaps, clients, rounds=options.rounds))
+        wrong += check_other_types(clients[0], options.type, partial(overlaps, clients, rounds=options.rounds))
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
         wrong += check_pairs(clients[0], [large(name) for name in options.type if name in FILLERS],
                              "deletions of large keys", partial(product, ["DEL K", "SET K V"]), partial(overlaps, clients, rounds=1))

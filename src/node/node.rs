@@ -388,9 +388,10 @@ impl Node {
         self.receive_each(within, from, others, true);
         let writes = forwards.iter().filter(|it| it.request.is_write());
         let written = Vec::from_iter(writes.map(|it| it.request.partition(&self.keyspace())));
+        let requests = Vec::from_iter(forwards.iter().map(|it| it.request.clone()));
         self.copies
-            .write_bundle(now.wall_ms, &written, |timestamp| {
-                let within = &mut within.again().of_bundle(Some(timestamp));
+            .write_bundle(now.wall_ms, &written, &requests, |bundle| {
+                let within = &mut within.again().of_bundle(Some(bundle));
                 for forward in forwards {
                     self.coordinator.forwarded(within, from, forward);
                 }

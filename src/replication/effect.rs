@@ -312,11 +312,20 @@ impl Asker {
     }
 }
 
+/// What all requests of one [bundle](PeerMessage::Bundle) share.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct BundleRun {
+    /// The timestamp of the writes.
+    pub timestamp: Hlc,
+    /// Whether the bundle deletes a key that exists.
+    pub deletes_any: bool,
+}
+
 /// A call to the node: its time, and what its caller must do after it.
 pub struct Call<'a> {
     now: Now,
     effects: &'a mut Vec<Effect>,
-    bundle: Option<Hlc>,
+    bundle: Option<BundleRun>,
 }
 
 impl<'a> Call<'a> {
@@ -329,13 +338,13 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Lets the call run a part of the [bundle](PeerMessage::Bundle) with this timestamp, if any.
-    pub fn of_bundle(self, bundle: Option<Hlc>) -> Self {
+    /// Lets the call run a part of this bundle, if there is one.
+    pub fn of_bundle(self, bundle: Option<BundleRun>) -> Self {
         Self { bundle, ..self }
     }
 
-    /// The timestamp for writes, if the call runs a part of a bundle.
-    pub fn bundle(&self) -> Option<Hlc> {
+    /// The bundle of which the call runs a part.
+    pub fn bundle(&self) -> Option<BundleRun> {
         self.bundle
     }
 

@@ -85,7 +85,7 @@ pub use stream::{
 pub use sync::{FetchTotals, Input, Output, Pull, SyncParams, Synchronizer};
 
 pub use early::EarlyRows;
-pub use effect::{Asker, Call, Effect, Note, ReplyTo, bundled};
+pub use effect::{Asker, BundleRun, Call, Effect, Note, ReplyTo, bundled};
 pub use group_status::{
     FoundingReason, GroupMember, GroupNote, GroupStatus, HandoverReason, LossReason, RecoverError,
     VoterChange,

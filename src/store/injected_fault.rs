@@ -232,4 +232,6 @@ pub enum InjectedFault {
     ReviewWithdrawnRuns,
     /// N119: a deletion leaves the items whose pushes have counted the deleted ones (R57).
     KeepCountedItems,
+    /// N120: a deletion of several keys writes nothing for a missing key (R87).
+    SkipMissingKeys,
 }

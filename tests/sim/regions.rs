@@ -567,7 +567,7 @@ impl World {
         let (data, now, mut effects) = (self.data(node), self.now_at(node), Vec::new());
         let id = data.keyspace().partition_of(keys[0]);
         data.copies()
-            .write_bundle(now.wall_ms + ahead_ms, &[id], |timestamp| {
+            .write_bundle(now.wall_ms + ahead_ms, &[id], [], |bundle| {
                 let mut batch = data.batch();
                 for key in keys {
                     let put = Request::Put {
@@ -575,7 +575,7 @@ impl World {
                         value: value.to_string().into(),
                         context: None,
                     };
-                    let call = Call::new(now, &mut effects).of_bundle(Some(timestamp));
+                    let call = Call::new(now, &mut effects).of_bundle(Some(bundle));
                     batch.submit_to(call, id, put, false, level, || IGNORED);
                 }
             });

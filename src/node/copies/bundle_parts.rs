@@ -9,30 +9,44 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use netdb_core::clock::Hlc;
 use netdb_core::placement::{Keyspace, PartitionId};
-use netdb_replication::{Ordered, OrderedGuard, Rank};
+use netdb_replication::{BundleRun, Ordered, OrderedGuard, Rank, Request};
 use netdb_store::InjectedFault;
 
 use super::Copies;
 
 impl Copies {
-    /// Lets `write` make the writes of a bundle to these partitions, and gives it their timestamp. That is
+    /// Lets `write` run the `requests` of a bundle, which write to these partitions. Their timestamp is
     /// later than every version which the bundle replaces, also if a fetch has brought only a part of
     /// another bundle (R69). The caller must hold no shard lock.
-    pub fn write_bundle<T>(
+    pub fn write_bundle<'r, T>(
         &self,
         wall_ms: u64,
         ids: &[PartitionId],
-        write: impl FnOnce(Hlc) -> T,
+        requests: impl IntoIterator<Item = &'r Request>,
+        write: impl FnOnce(BundleRun) -> T,
     ) -> T {
+        let deletes_any = !self.breaks(InjectedFault::SkipMissingKeys)
+            && (requests.into_iter()).any(|request| self.finds_deleted_key(request, wall_ms));
         let _no_fetch = (!ids.is_empty()).then(|| self.bundle_parts.changing.lock());
         let seen = ids
             .iter()
             .filter(|_| !self.breaks(InjectedFault::StampByWallClock));
         let seen = seen.filter_map(|id| self.with_copy(*id, |copy| copy.last_timestamp(wall_ms)));
         let timestamp = seen.max().unwrap_or(Hlc::at(wall_ms)).next_of_bundle();
-        write(Hlc(
-            timestamp.0 + u64::from(self.breaks(InjectedFault::ReviewBundles))
-        ))
+        write(BundleRun {
+            timestamp: Hlc(timestamp.0 + u64::from(self.breaks(InjectedFault::ReviewBundles))),
+            deletes_any,
+        })
+    }
+
+    /// Whether a request deletes a key that exists in this node's copy.
+    fn finds_deleted_key(&self, request: &Request, wall_ms: u64) -> bool {
+        let Request::Delete { key, .. } = request else {
+            return false;
+        };
+        let id = request.partition(&self.keyspace());
+        let shown = self.with_copy(id, |copy| copy.shown(key, wall_ms));
+        matches!(shown, Some(Ok(Some(_))))
     }
 }
 

@@ -10,7 +10,7 @@ mod write;
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::machine::Now;
-use netdb_core::object::{Namespace, VALUE_BYTES_MAX, value_row};
+use netdb_core::object::{Namespace, VALUE_BYTES_MAX, borrowed_value_row, value_row};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, CollectionRead, ConsistencyLevel, KeyRead, QueuePlace, QueueStep, Reply, Request,
@@ -212,14 +212,18 @@ impl<'a> Executor<'a> {
     ) -> Outcome {
         // Claimed elements are deleted too, but for clients they were gone already.
         let was_gone = self.copy.is_all_claimed(&key, task.call.now().wall_ms)?;
-        let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone));
-        self.write_value(
-            task,
-            key,
-            Write::Delete,
-            done,
-            KnownRow::with_context(context),
-        )
+        // A decision may be creating the missing key from another key of the bundle (R87).
+        let deletes_missing = task.call.bundle().is_some_and(|bundle| bundle.deletes_any)
+            && task.group().size() > 1
+            && self.copy.versions(&borrowed_value_row(&key))?.is_empty()
+            && !self.copy.has_rows_of_elements(&key)?;
+        task.is_deletion = deletes_missing;
+        let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone && !deletes_missing));
+        let known = KnownRow {
+            deletes_missing,
+            ..KnownRow::with_context(context)
+        };
+        self.write_value(task, key, Write::Delete, done, known)
     }
 
     /// Takes a step for a client that waits for elements.

@@ -188,7 +188,7 @@ impl Executor<'_> {
         let (bytes, wall_ms) = (sent_bytes(&key, &write), self.time_for(task, [&key]));
         let (place, has_context) = (write.place(), known.context.is_some());
         let known = KnownRow {
-            bundle: task.call.bundle(),
+            bundle: task.call.bundle().map(|bundle| bundle.timestamp),
             ..known
         };
         let pushes = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;

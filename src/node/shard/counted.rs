@@ -2,6 +2,7 @@
 //! once, each counts by whether the row was there when the write reached the referee. A write to a list
 //! answers with the length that the list had there.
 
+use netdb_core::clock::Dot;
 use netdb_core::object::Name;
 use netdb_replication::{CollectionResult, OrderedResult, Reply};
 use netdb_store::Place;
@@ -12,6 +13,8 @@ use netdb_store::exchange::Push;
 pub(crate) enum Counted {
     Not,
     Deletion,
+    /// The deletion with this dot has not found its key.
+    MissingKey(Dot),
     Element(Place),
     /// The reply has the length of a list.
     Length,
@@ -34,6 +37,7 @@ impl Counted {
         match self {
             Self::Not => false,
             Self::Deletion => !was_there,
+            Self::MissingKey(_) => was_there,
             Self::Element(place) => place.is_new == was_there,
             Self::Length => true,
         }
@@ -43,6 +47,7 @@ impl Counted {
     pub(crate) fn correct(self, reply: &mut Reply, count: u64, is_last: bool) {
         match (self, reply) {
             (Self::Deletion, Reply::Deleted(dot)) if is_last => *dot = None,
+            (Self::MissingKey(own), Reply::Deleted(dot)) => *dot = Some(own),
             (Self::Deletion, Reply::Changed(changed)) if is_last => changed.done = false,
             (Self::Deletion, Reply::Altered(result)) => {
                 result.count = result.count.saturating_sub(1);

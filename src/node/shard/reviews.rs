@@ -15,6 +15,8 @@ pub(super) struct RequestReviews<'a> {
     places: &'a [Place],
     /// Whether the request writes a value, so that its reply counts no rows.
     is_of_value: bool,
+    /// Whether the request deletes a key that its node has not found.
+    is_of_missing_key: bool,
     /// The index of the push after which the key has no elements.
     end_of_deletion: Option<usize>,
     /// The index of the push whose confirmation brings the length of a list for the reply, and the length
@@ -31,8 +33,9 @@ impl<'a> RequestReviews<'a> {
         done: &Reply,
     ) -> Self {
         let review = match (places, done, &task.withdrawn) {
+            (None, ..) => Review::None,
             // A deletion that has found only popped items counts as earlier than any other write.
-            (None, ..) | (_, Reply::Deleted(None), _) => Review::None,
+            (_, Reply::Deleted(None), _) if !task.is_deletion => Review::None,
             (Some([]), Reply::Altered(_), _) => Review::Removal,
             (_, Reply::Deleted(_), _) => Review::Deletion,
             _ if task.is_deletion => Review::Deletion,
@@ -53,12 +56,17 @@ impl<'a> RequestReviews<'a> {
             places: places.unwrap_or_default(),
             is_of_value: review != Review::Deletion
                 && matches!(done, Reply::Stored(_) | Reply::Changed(_)),
+            is_of_missing_key: review == Review::Deletion && matches!(done, Reply::Deleted(None)),
             end_of_deletion: None,
             last_item: (length.filter(|_| pushes.last().is_some_and(is_item)))
                 .map(|length| (pushes.len() - 1, length)),
         };
         if !task.leaves_rows {
-            reviews.end_of_deletion = pushes.iter().rposition(|push| reviews.clears(push));
+            // A key of a bundle that has no elements here may be getting some from another of its keys.
+            let is_in_bundle = review == Review::Deletion && task.call.bundle().is_some();
+            let is_value = |push: &Push| is_in_bundle && Name::of(&push.key) == Name::Value;
+            let of_element = pushes.iter().rposition(|push| reviews.clears(push));
+            reviews.end_of_deletion = of_element.or_else(|| pushes.iter().position(is_value));
         }
         reviews
     }
@@ -94,6 +102,8 @@ impl<'a> RequestReviews<'a> {
     pub(super) fn counted(&self, at: usize, push: &Push) -> Counted {
         if self.is_of_value {
             Counted::Not
+        } else if self.is_of_missing_key {
+            Counted::MissingKey(push.dot)
         } else if self.length_after(at).is_some() {
             Counted::Length
         } else {

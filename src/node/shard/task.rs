@@ -43,7 +43,8 @@ pub(crate) struct Task<'a> {
     pub(crate) is_drafting: bool,
     /// Whether the request writes the value again that it finds.
     pub(crate) is_rewrite: bool,
-    /// Whether the request deletes its key by an expiry time that has passed.
+    /// Whether the request deletes its key, although its reply does not say so: by an expiry time that has
+    /// passed, or without having found the key.
     pub(crate) is_deletion: bool,
     /// Whether the request deletes a stream whose rows a cut only hides.
     pub(crate) leaves_rows: bool,

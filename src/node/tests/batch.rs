@@ -10,7 +10,7 @@ use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request};
 use crate::{Effect, Node, Waiter};
 use netdb_core::codec;
-use netdb_replication::{Call, ConsistencyLevel, PeerMessage, QuestionId, bundled};
+use netdb_replication::{BundleRun, Call, ConsistencyLevel, PeerMessage, QuestionId, bundled};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -75,7 +75,11 @@ fn bundle_of(node: &Node, keys: [&'static str; 2], value: &'static str) -> PeerM
             context,
         };
         let timestamp = Hlc::at(at(1).wall_ms).next_of_bundle();
-        let call = Call::new(at(1), &mut effects).of_bundle(Some(timestamp));
+        let bundle = BundleRun {
+            timestamp,
+            deletes_any: false,
+        };
+        let call = Call::new(at(1), &mut effects).of_bundle(Some(bundle));
         let partition = put.partition(&node.keyspace());
         batch.submit_to(call, partition, put, false, Consistency::default(), || "");
     }

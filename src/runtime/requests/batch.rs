@@ -15,11 +15,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_config::CounterMode;
-use netdb_core::clock::Hlc;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
-use netdb_node::replication::{Call, PeerMessage, PutMode, bundled};
+use netdb_node::replication::{BundleRun, Call, PeerMessage, PutMode, bundled};
 use netdb_node::request::{
     CollectionWrite, Consistency, ConsistencyLevel, OrderedWrite, Reply, Request, RequestError,
     ScoreCondition,
@@ -60,28 +59,30 @@ pub struct RequestBatch<'a> {
     /// Joined puts that have not run yet. They run before any other request, under the shard lock
     /// that is held.
     joined: Option<JoinedPuts>,
-    /// The time of arrival and the timestamp, if the requests so far form a [bundle](Requests::bundle).
+    /// The time of arrival and what the writes share, if the requests so far form a [bundle](Requests::bundle).
     /// They keep their time and their effects until its end.
-    bundle: Option<(Instant, Hlc)>,
+    bundle: Option<(Instant, BundleRun)>,
     /// How many rows the requests of that bundle push to a peer.
     bundled_rows: usize,
 }
 
 impl<'a> Requests<'a> {
-    /// Lets `submit` begin the writes of one command to the `written` partitions, which every node then
-    /// makes at one moment. None of the writes is held if its copy was current when
+    /// Lets `submit` begin the `stored` requests of one command, which write to the `written` partitions.
+    /// Every node then makes the writes at one moment. None of the writes is held if its copy was current when
     /// the command had [`arrived`](RequestBatch::arrival). The caller must hold no shard lock.
     pub fn bundle<T>(
         self,
+        stored: &[Request],
         written: &[PartitionId],
         arrived: Instant,
         submit: impl FnOnce(&mut RequestBatch<'a>) -> T,
     ) -> T {
+        self.read_ahead(stored);
         let (plane, mut batch) = (&self.path.plane, self.batch());
         let run = || {
             let (copies, wall_ms) = (self.path.node.copies(), batch.now().wall_ms);
-            copies.write_bundle(wall_ms, written, |timestamp| {
-                batch.bundle = Some((arrived, timestamp));
+            copies.write_bundle(wall_ms, written, stored, |bundle| {
+                batch.bundle = Some((arrived, bundle));
                 let begun = submit(&mut batch);
                 batch.release();
                 begun
@@ -92,14 +93,14 @@ impl<'a> Requests<'a> {
         begun
     }
 
-    /// On a slow disk, reads the rows of requests into memory. Call this before they run as a bundle, which
+    /// On a slow disk, reads the rows of requests into memory before they run as a bundle, which
     /// holds up the commits of decisions.
-    pub fn read_ahead(self, requests: impl Iterator<Item = Request>) {
+    fn read_ahead(self, requests: &[Request]) {
         if self.path.store.reads_slowly() {
-            let missing = |request| self.path.node.copies().missing_for(&request);
+            let missing = |request| self.path.node.copies().missing_for(request);
             self.path
                 .plane
-                .read_ahead(&Vec::from_iter(requests.flat_map(missing)));
+                .read_ahead(&Vec::from_iter(requests.iter().flat_map(missing)));
         }
     }
 

@@ -210,17 +210,20 @@ impl Worker {
             request.enter(self.namespace());
             request
         });
-        self.node.requests().read_ahead(stored);
+        let stored = Vec::from_iter(stored);
         let mut rest = requests.into_iter();
-        let parts = self.node.requests().bundle(written, arrived, |batch| {
-            let mut parts = Vec::with_capacity(rest.len());
-            while !batch.is_bundle_full()
-                && let Some(part) = rest.next()
-            {
-                parts.push(self.submit_in(batch, part));
-            }
-            parts
-        });
+        let parts = self
+            .node
+            .requests()
+            .bundle(&stored, written, arrived, |batch| {
+                let mut parts = Vec::with_capacity(rest.len());
+                while !batch.is_bundle_full()
+                    && let Some(part) = rest.next()
+                {
+                    parts.push(self.submit_in(batch, part));
+                }
+                parts
+            });
         self.continued(parts, rest, join)
     }
 }

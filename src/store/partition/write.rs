@@ -107,6 +107,8 @@ pub struct KnownRow<'a> {
     /// The timestamp of the bundle, if other keys are written at the same moment. So of two such
     /// commands the same one wins in every key.
     pub bundle: Option<Hlc>,
+    /// Whether a deletion is written although the row has no versions.
+    pub deletes_missing: bool,
 }
 
 impl<'a> KnownRow<'a> {
@@ -201,6 +203,7 @@ impl Partition {
             context,
             row,
             bundle,
+            deletes_missing,
         }: KnownRow<'a>,
         wall_ms: u64,
     ) -> Result<Option<Planned<'a>>, StoreError> {
@@ -214,7 +217,10 @@ impl Partition {
         invariant!(row.is_none() || self.row(&key).ok().is_none_or(|now| Some(now) == row));
         let local = row.map_or_else(|| self.row(&key), Ok)?;
         let versions = &local.versions;
-        if op == Write::Delete && self.nothing_to_delete(&key, &local, context, wall_ms) {
+        if op == Write::Delete
+            && !deletes_missing
+            && self.nothing_to_delete(&key, &local, context, wall_ms)
+        {
             return Ok(None);
         }
         if op == Write::Delete && self.breaks(InjectedFault::DeleteWithoutDot) {

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::VoterRegions;
 use netdb_node::replication::ConsistencyLevel::Quorum;
-use netdb_node::replication::{CollectionWrite, Consistency, PeerMessage, PutMode, Reply, Request};
+use netdb_node::replication::{
+    Call, CollectionWrite, Consistency, PeerMessage, PutMode, Reply, Request, bundled,
+};
 use netdb_store::InjectedFault;
 
 use super::{INVARIANT, rows_are_lost};
@@ -36,6 +38,38 @@ impl World {
                 (data.anti_entropy()).fetch_if_behind(now, peer, *id, clock, effects);
             }
         });
+    }
+
+    /// Begins a `DEL` of several keys.
+    fn delete_together(&mut self, node: usize, keys: [&Bytes; 2]) {
+        self.with_data(node, |data, now, effects| {
+            let (requests, mut sent) = (keys.map(|key| Del.request(key.clone())), Vec::new());
+            let ids = keys.map(|key| data.keyspace().partition_of(key));
+            (data.copies()).write_bundle(now.wall_ms, &ids, &requests, |bundle| {
+                let (mut batch, level) = (data.batch(), Consistency::default());
+                for (id, request) in ids.into_iter().zip(requests.clone()) {
+                    let call = Call::new(now, &mut sent).of_bundle(Some(bundle));
+                    batch.submit_to(call, id, request, false, level, || IGNORED);
+                }
+            });
+            effects.extend(bundled(sent));
+        });
+    }
+
+    /// Begins a command whose reply nobody reads.
+    fn begin_on(&mut self, node: usize, command: Command, key: &Bytes) {
+        self.with_data(node, |data, now, effects| {
+            let (request, level) = (command.request(key.clone()), Consistency::default());
+            let is_decided = matches!(command, Incr | PushInScript);
+            (data.batch()).submit(now, request, is_decided, level, || IGNORED, effects);
+        });
+    }
+
+    /// The reply of a node's own copy to a read.
+    fn read_on(&self, node: usize, command: Command, key: &Bytes) -> Option<Reply> {
+        let (data, now) = (self.data(node), self.now_at(node));
+        let (me, read) = (data.view().me, command.request(key.clone()));
+        (data.coordinator()).ask_owner(now, me, read, || IGNORED, &mut Vec::new())
     }
 }
 
@@ -232,12 +266,7 @@ fn a_write_after_a_decision_must_replace_the_value_that_the_decision_saw() {
     notices(REPLACED, profiles, |world| {
         let [primary, node, _] = world.warm_up()?;
         let key = Bytes::from("number");
-        let submit = |world: &mut World, node, command: Command| {
-            world.with_data(node, |data, now, effects| {
-                let (request, level) = (command.request(key.clone()), Consistency::default());
-                (data.batch()).submit(now, request, command == Incr, level, || IGNORED, effects);
-            })
-        };
+        let submit = |world: &mut World, node, command| world.begin_on(node, command, &key);
         for (late, right) in [(Set(7), Some("7".into())), (Del, None)] {
             submit(world, node, Set(1));
             world.pass(300)?;
@@ -247,13 +276,39 @@ fn a_write_after_a_decision_must_replace_the_value_that_the_decision_saw() {
             submit(world, primary, Set(3));
             submit(world, primary, Incr);
             world.pass(1_000)?;
-            let (data, get) = (world.data(primary), Get.request(key.clone()));
-            let (now, me) = (world.now_at(primary), data.view().me);
-            let value = (data.coordinator()).ask_owner(now, me, get, || IGNORED, &mut Vec::new());
+            let value = world.read_on(primary, Get, &key);
             world.demand(REPLACED, value == Some(Reply::Value(right)))?;
         }
         Ok(())
     });
+}
+
+/// The primary creates one key and then changes the other. A `DEL` that takes the change is later than
+/// the creation too.
+#[test]
+fn a_deletion_of_several_keys_must_take_one_that_a_decision_has_just_created() {
+    const ALL: &str = "a_deletion_takes_all_its_keys";
+    for (creation, read) in [(Incr, Get), (PushInScript, Length)] {
+        let profiles = with(InjectedFault::SkipMissingKeys, quiet());
+        notices(ALL, profiles, |world| {
+            let [primary, node, _] = world.warm_up()?;
+            let [old, new] = ["old", "pool:new"].map(Bytes::from);
+            let state = |world: &World| {
+                [(Get, &old), (read, &new)].map(|(read, key)| world.read_on(primary, read, key))
+            };
+            let nothing = state(world);
+            world.begin_on(node, Set(1), &old);
+            world.pass(300)?;
+            world.net.late_pushes_to = Some((primary, PUSH_DELAY));
+            world.delete_together(node, [&old, &new]);
+            world.begin_on(primary, creation, &new);
+            world.pass(50)?;
+            world.begin_on(primary, Incr, &old);
+            world.pass(1_000)?;
+            let [of_old, of_new] = state(world);
+            world.demand(ALL, of_old != nothing[0] || of_new == nothing[1])
+        });
+    }
 }
 
 #[test]

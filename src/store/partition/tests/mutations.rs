@@ -101,6 +101,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::IgnoreCongestion
         | InjectedFault::ReviewWithdrawnRuns
         | InjectedFault::KeepCountedItems
+        | InjectedFault::SkipMissingKeys
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
