@@ -34,7 +34,7 @@ pub(super) struct MemoryIndex {
     /// About how many bytes `long` and `unpacked` take.
     unpacked_bytes: usize,
     /// The keys of the records that were written last, latest first. A record that is written again
-    /// waits here, because packing it for each push to a queue would double the cost of the push.
+    /// waits here, so that a queue does not pack its head and its last leaf for each push.
     recent: VecDeque<(Bytes, Option<OrderRecord>)>,
 }
 
