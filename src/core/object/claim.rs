@@ -48,12 +48,15 @@ impl Versions {
         released
     }
 
-    /// The versions that stay when the claim of `ticket` ends: a delivered element is removed, any
+    /// The versions that stay when the claims of `tickets` end: a delivered element is removed, any
     /// other becomes visible again. None if there is no such claim.
-    pub fn settled(&self, ticket: Ticket, is_delivered: bool) -> Option<Self> {
+    pub fn settled(&self, tickets: &[Ticket], is_delivered: bool) -> Option<Self> {
         let mut gone = Vec::new();
         for (dot, version) in self.iter() {
-            if let Some((_, of)) = version.claim().filter(|(holder, _)| *holder == ticket) {
+            if let Some((_, of)) = version
+                .claim()
+                .filter(|(holder, _)| tickets.contains(holder))
+            {
                 gone.push(dot);
                 gone.extend(of.iter().filter(|_| is_delivered));
             }

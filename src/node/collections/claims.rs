@@ -1,5 +1,7 @@
 //! The end of the claims on popped elements.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Name, Ticket, end_row};
 use netdb_store::{Partition, Write};
@@ -15,8 +17,12 @@ pub(super) fn settled(
     is_delivered: bool,
 ) -> Planned {
     check_elements(claims.len())?;
-    let (mut writes, mut emptied) = (Writes::new(), 0);
+    let mut by_row = BTreeMap::<Bytes, Vec<Ticket>>::new();
     for (row, ticket) in claims {
+        by_row.entry(row).or_default().push(ticket);
+    }
+    let (mut writes, mut emptied) = (Writes::new(), 0);
+    for (row, tickets) in by_row {
         let is_own = |kind: CollectionKind| {
             kind.with_collection(key, |own| Some(own) == Name::collection_of(&row))
         };
@@ -25,15 +31,15 @@ pub(super) fn settled(
                 "a claimed row is not of this key".to_owned(),
             ));
         }
-        if let Some(kept) = partition.versions(&row)?.settled(ticket, is_delivered) {
-            let twice = writes.insert(
+        if let Some(kept) = partition.versions(&row)?.settled(&tickets, is_delivered) {
+            writes.insert(
                 row,
                 Write::Settle {
-                    ticket,
+                    tickets,
                     is_delivered,
                 },
             );
-            emptied += u64::from(kept.is_empty() && twice.is_none());
+            emptied += u64::from(kept.is_empty());
         }
     }
     let result = CollectionResult::counted(writes.len() as u64);

@@ -61,11 +61,11 @@ pub enum Write {
     },
     /// Hide the visible versions of an element, if it has any.
     Claim(Ticket),
-    /// End a claim, if the element has it.
+    /// End claims, if the element has them.
     Settle {
-        /// The ticket of the claim.
-        ticket: Ticket,
-        /// Whether the versions that it hides are deleted.
+        /// The tickets of the claims. A member has several claims if it got a new score between two pops.
+        tickets: Vec<Ticket>,
+        /// Whether the versions that the claims hide are deleted.
         is_delivered: bool,
     },
 }
@@ -234,10 +234,10 @@ impl Partition {
         match op {
             Write::Delete => return Ok(Some(Planned::replacing(key, local, None, context))),
             Write::Settle {
-                ticket,
+                tickets,
                 is_delivered,
             } => {
-                let kept = versions.settled(ticket, is_delivered);
+                let kept = versions.settled(&tickets, is_delivered);
                 return Ok(kept.map(|kept| Planned {
                     kept,
                     ..Planned::replacing(key, local, None, None)

@@ -284,3 +284,16 @@ fn deleted_rows_that_wait_for_a_lost_push_are_not_swept() {
         1_400
     );
 }
+
+/// One report has both pops. The first claim once stayed, and its member came back when that was overdue.
+#[test]
+fn a_member_that_was_popped_twice_is_delivered_twice() {
+    let (mut set, mut claims) = (Holder::new(SortedSet, 1), Vec::new());
+    for ticket in [1, 2].map(ticket) {
+        set.increase("a", 1.0).unwrap();
+        let (_, rows) = set.take(Side::First, 1, Some(ticket));
+        claims.extend(rows.into_iter().map(|row| (row, ticket)));
+    }
+    set.alter(CollectionWrite::Delivered { claims }).unwrap();
+    assert!(!set.partition.has_rows_of_elements(&KEY).unwrap());
+}
