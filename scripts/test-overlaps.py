@@ -3,8 +3,8 @@
 
 For each type it takes every pair of the commands below, on a key that exists and on one that does not.
 It runs both orders through one connection, and then sends the pair to two nodes at once, many times.
-The two replies and the data on all nodes must be those of one order. One difference from Redis
-in docs/reference/concurrent-writes.md is printed and counted, but does not fail the run.
+The two replies and the data on all nodes must be those of one order.
+Changes of expiry also meet each command on a key that expires already.
 
 Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
 Each command also meets the deletion of a key that is large enough for a range.
@@ -136,13 +136,6 @@ def overlaps(clients, before, pair, rounds):
     return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
 
 
-def is_known(pair, end, right):
-    """Whether the manual names this difference from Redis."""
-    names = {command.removeprefix("EVAL SLOW 2 K L ").split()[0] for command in pair}
-    has_right_data = any(end[1] == state for _, state in right)
-    return names == {"EXPIRE", "RENAME"} and has_right_data
-
-
 def beside_script(clients, others, before, pair):
     """Like `overlaps`, for one route. The second command follows when the script of the first one runs."""
     (tag,) = prepared(clients[0], before, 1)
@@ -167,6 +160,11 @@ def large(name):
     return existing + "".join(FILLERS[name].replace("#", str(at)) for at in range(LARGE)), commands
 
 
+def expiring(name):
+    existing, commands = TYPES[name]
+    return f"{existing}; EXPIRE K 9000", commands + ["EXPIRE K 4000 LT", "EXPIRE K 12000 GT"]
+
+
 def check_other_types(client, names, run):
     """Checks `DEL K L` beside a RENAME, where L has another type than K."""
     wrong = 0
@@ -180,17 +178,17 @@ def check_other_types(client, names, run):
 
 
 def check_pairs(client, types, what, pairs, run):
-    counts = Counter()
+    wrong = total = 0
     for existing, commands in types:
         for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K")):
             right = orders(client, before, pair)
             for end, times in Counter(run(before, pair)).items():
-                verdict = "right" if end in right else "known" if is_known(pair, end, right) else "WRONG"
-                counts[verdict] += times
-                if verdict != "right":
-                    print(f"{verdict}, {times} times: {before:.40}; {' | '.join(pair)}: {end!s:.200}", flush=True)
-    print(f"{counts['WRONG']} of {sum(counts.values())} {what} fit no order, and {counts['known']} differ as known")
-    return counts["WRONG"]
+                total += times
+                if end not in right:
+                    wrong += times
+                    print(f"{times} times: {before:.40}; {' | '.join(pair)}: {end!s:.200}", flush=True)
+    print(f"{wrong} of {total} {what} fit no order")
+    return wrong
 
 
 def balance(commands, tag, depth, client):
@@ -278,6 +276,8 @@ def main():
             [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()] for _ in range(2))
         check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type])
         wrong = check("overlapping pairs", pairs_of, partial(overlaps, clients, rounds=options.rounds))
+        wrong += check_pairs(clients[0], map(expiring, options.type), "changes of expiry",
+                             partial(product, ["EXPIRE K 2000", "PERSIST K"]), partial(overlaps, clients, rounds=options.rounds))
         wrong += check_other_types(clients[0], options.type, partial(overlaps, clients, rounds=options.rounds))
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
         wrong += check_pairs(clients[0], [large(name) for name in options.type if name in FILLERS],

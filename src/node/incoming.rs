@@ -465,11 +465,10 @@ impl IncomingRows {
             let mut is_judged = review != Review::None
                 && !matches!(arrival, PushArrival::Ordered)
                 && overlap.may_concern();
-            if is_judged {
+            if is_judged && !overlap.sets_expiry() {
                 arrivals.compare(&mut overlap, &arrival, &view, copy, wall_ms);
             }
-            is_judged |= overlap.meet_remaining_elements(&view, copy).is_ok()
-                && !overlap.losers().is_empty();
+            is_judged |= overlap.meet_key(&view, copy).is_ok() && !overlap.losers().is_empty();
             // A first run is about to be deleted, so no other version must lose to it.
             is_judged &= !shard.repeats.may_be_first_run(overlap.push());
             let dot = overlap.push().dot;

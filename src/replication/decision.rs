@@ -75,6 +75,17 @@ impl Request {
         )
     }
 
+    /// Whether the request removes the expiry of its key.
+    pub fn persists(&self) -> bool {
+        matches!(
+            self,
+            Self::Update {
+                change: Change::Persist,
+                ..
+            }
+        )
+    }
+
     /// Whether the request is a write that any owner can run.
     pub fn is_plain_write(&self) -> bool {
         self.is_write() && !self.needs_primary()

@@ -14,7 +14,7 @@ use netdb_core::object::{
     CollectionKind, Name, Version, VersionKind, Versions, key_of, shared_key_of, value_row,
 };
 use netdb_store::exchange::Push;
-use netdb_store::{Partition, StoreError};
+use netdb_store::{InjectedFault, Partition, StoreError};
 use serde::{Deserialize, Serialize};
 
 use crate::elements::ELEMENTS_MAX;
@@ -104,10 +104,10 @@ pub struct WaitingWriter {
 
 impl Overlap {
     /// Whether the write needs a referee: it sets or deletes a value, a field or a member, deletes a
-    /// key, gives a counter a new expiry time, or answers with the length of a list. Other writes merge by
-    /// rules of their own, or never share a row.
+    /// key, gives a counter or a collection a new expiry time, or answers with the length of a list. Other
+    /// writes merge by rules of their own, or never share a row.
     pub fn may_concern(&self) -> bool {
-        if self.length.is_some() {
+        if self.length.is_some() || self.sets_expiry() {
             return true;
         }
         let push = &*self.push;
@@ -170,6 +170,11 @@ impl Overlap {
         self.earlier = is_needed.then(|| copy.clock().base_vector());
     }
 
+    /// Whether the write gives a collection an expiry time.
+    pub fn sets_expiry(&self) -> bool {
+        self.review == Review::Rewrite && sets_expiry(&self.push)
+    }
+
     /// Whether the writer waits for the length of a list.
     pub fn has_length(&self) -> bool {
         self.length.is_some()
@@ -194,7 +199,7 @@ impl Overlap {
     /// none unless the referee has found the row empty.
     pub fn leaves_value(&self) -> Option<bool> {
         if self.review == Review::Rewrite {
-            return self.was_there.filter(|was_there| !was_there);
+            return (self.was_there).filter(|was_there| !was_there && !self.sets_expiry());
         }
         Some(self.push.versions.get(self.push.dot).is_some())
     }
@@ -406,16 +411,43 @@ impl Overlap {
         }
     }
 
-    /// Compares the end of a deletion with the elements that a copy has left after it.
-    pub fn meet_remaining_elements(
-        &mut self,
-        view: &View,
-        copy: &Partition,
-    ) -> Result<(), StoreError> {
+    /// Compares a write that concerns a whole key with what a copy has of that key after the write.
+    pub fn meet_key(&mut self, view: &View, copy: &Partition) -> Result<(), StoreError> {
         if self.ends_deletion() {
             for row in self.deleted_rows(copy)? {
                 self.meet_element(view, &copy.versions(&row)?);
             }
+        } else if self.sets_expiry()
+            && self.was_there.is_none()
+            && view.decides_nearby(self.push.partition)
+            && !copy.breaks(InjectedFault::MergeExpiries)
+        {
+            self.meet_expiring_key(view, copy)?;
+        }
+        Ok(())
+    }
+
+    /// A new expiry time replaces the times that decisions have set. If the key is gone, the write has missed
+    /// it (R88). If the key has got a value, the write counts as the earlier one.
+    fn meet_expiring_key(&mut self, view: &View, copy: &Partition) -> Result<(), StoreError> {
+        let push = Arc::clone(&self.push);
+        let key = shared_key_of(&push.key);
+        let versions = copy.versions(&push.key)?;
+        // Whoever has replaced the write has seen it, and is ordered after it.
+        let Some(own) = versions.get(push.dot) else {
+            return Ok(());
+        };
+        if copy.has_rows_of_elements(&key)? {
+            // A version that hides more elements must stay, or those elements would return.
+            let is_replaced = |(dot, version): &(Dot, &Version)| {
+                view.may_be_group(dot.actor.node) && hides_before(version) <= hides_before(own)
+            };
+            (versions.iter().filter(is_replaced)).for_each(|(dot, _)| self.losers.add(dot));
+        } else if copy.versions(&value_row(key))?.is_empty()
+            && copy.clock().base_vector().dominates(&push.context)
+        {
+            self.was_there = Some(false);
+            self.losers.add(push.dot);
         }
         Ok(())
     }
@@ -459,7 +491,7 @@ impl Overlap {
         wall_ms: u64,
     ) {
         let push = Arc::clone(&self.push);
-        if let Some(decided) = last_of(&push.key)
+        if let Some(decided) = last_of(&push.key).filter(|_| !self.sets_expiry())
             && !decided.context.contains(push.dot)
         {
             self.meet(view, &decided.versions, wall_ms);
@@ -471,6 +503,26 @@ impl Overlap {
                 |of: &&Push| of.key != push.key && key_of(&of.key) == key && has_content(&of.key);
             (all.filter(is_other)).for_each(|decided| self.meet_element(view, &decided.versions));
         }
+    }
+}
+
+/// Whether a push gives a collection an expiry time.
+pub fn sets_expiry(push: &Push) -> bool {
+    let own = push.versions.get(push.dot);
+    matches!(
+        own.and_then(|own| own.part.as_deref()),
+        Some(VersionKind::End {
+            ends_at_ms: Some(_),
+            ..
+        })
+    )
+}
+
+/// The time before which a version of an expiry row hides elements, in milliseconds since the Unix epoch.
+fn hides_before(version: &Version) -> u64 {
+    match version.part.as_deref() {
+        Some(VersionKind::End { gone_before_ms, .. }) => *gone_before_ms,
+        _ => 0,
     }
 }
 

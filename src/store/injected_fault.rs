@@ -234,4 +234,6 @@ pub enum InjectedFault {
     KeepCountedItems,
     /// N120: a deletion of several keys writes nothing for a missing key (R87).
     SkipMissingKeys,
+    /// N121: the referee does not compare a collection's new expiry time with its key (R88).
+    MergeExpiries,
 }

@@ -3,7 +3,8 @@
 //! An overlapping write has not replaced the versions that those decisions left in its row. So the
 //! primary removes these versions by a decision of its own, before any other decision sees the row,
 //! and then confirms the write. A push to a list also conflicts with a running script that names the list,
-//! because the length in its reply must count that script.
+//! because the length in its reply must count that script. A collection's new expiry time is compared with
+//! the draft if a pending decision has written the key, because only the draft shows whether elements are left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -105,11 +106,11 @@ impl Leadership {
             return;
         }
         let rows = BTreeSet::<Bytes>::from_iter(overlaps.iter().map(|of| of.push().key.clone()));
-        let ends = overlaps.iter().filter(|of| of.ends_deletion());
-        let deleted = BTreeSet::from_iter(ends.map(|of| shared_key_of(&of.push().key)));
-        let is_deleted = |row: &[u8]| !deleted.is_empty() && deleted.contains(&*key_of(row));
+        let of_keys = (overlaps.iter()).filter(|of| of.ends_deletion() || of.sets_expiry());
+        let keys = BTreeSet::from_iter(of_keys.map(|of| shared_key_of(&of.push().key)));
+        let is_of_keys = |row: &[u8]| !keys.is_empty() && keys.contains(&*key_of(row));
         let pending = super::pending(raft, self.open.as_ref());
-        let pending = pending.filter(|push| rows.contains(&push.key) || is_deleted(&push.key));
+        let pending = pending.filter(|push| rows.contains(&push.key) || is_of_keys(&push.key));
         // A push has the whole row, so the last one stands for those before it.
         let last = BTreeMap::from_iter(pending.map(|push| (&push.key, push)));
         (self.referee.last_writes).retain(|_, of| of.shown_at.is_none_or(|at| at > raft.applied()));
@@ -134,8 +135,10 @@ impl Leadership {
                 last.is_some_and(|push| !push.versions.is_empty())
             });
         }
+        let decided_keys = BTreeSet::from_iter(last.into_keys().map(shared_key_of));
         for overlap in overlaps {
             let is_conflict = !overlap.losers().is_empty()
+                || overlap.sets_expiry() && decided_keys.contains(&*key_of(&overlap.push().key))
                 || self.awaits_turn(&overlap) && !context.breaks(InjectedFault::CountListInCopy);
             if is_conflict {
                 self.drafts.note_drafting(overlap.push().partition);
@@ -221,6 +224,10 @@ impl Leadership {
             Vec::from_iter(conflicts.into_iter().map(|of| of.0)),
             Vec::new(),
         );
+        for overlap in overlaps.iter_mut().filter(|of| of.sets_expiry()) {
+            // If the store fails, the expiry merges as it does after a failover.
+            let _ = overlap.meet_key(context.view, draft);
+        }
         for mut overlap in overlaps.extract_if(.., |of| of.losers().is_empty()) {
             self.list_changes.meet(&mut overlap);
             self.referee.cleared.push(overlap);

@@ -306,18 +306,20 @@ impl Coordinator {
         self.run_current(shard, task, request)
     }
 
-    /// Whether a request that any owner could run goes to the primary, because it writes the value again
-    /// that it finds: beside a deletion it would bring that value back.
+    /// Whether a request that any owner could run goes to the primary. Beside a deletion, the rewrite of a
+    /// value would bring that value back. Of two `PERSIST`s of a collection, only one may find the expiry.
     fn is_decided(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> bool {
         let (id, wall_ms) = (task.partition, task.call.now().wall_ms);
-        let has_value =
-            |(copy, key): (&Partition, &Bytes)| matches!(copy.value_of(key, wall_ms), Ok(Some(_)));
+        let depends_on_key = |(copy, key): (&Partition, &Bytes)| {
+            matches!(copy.value_of(key, wall_ms), Ok(Some(_)))
+                || request.persists() && matches!(copy.has_end(key), Ok(true))
+        };
         request.rewrites()
             && self.can_decide(task.view, id, task.consistency.write)
             && shard
                 .partition(id)
                 .zip(request.key())
-                .is_some_and(has_value)
+                .is_some_and(depends_on_key)
     }
 
     /// The referee of this region, if it is to run a client's rewrite in place of this node (R79). The

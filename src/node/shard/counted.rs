@@ -15,6 +15,8 @@ pub(crate) enum Counted {
     Deletion,
     /// The deletion with this dot has not found its key.
     MissingKey(Dot),
+    /// A new expiry time of a collection, which may have lost its elements.
+    Expiry,
     Element(Place),
     /// The reply has the length of a list.
     Length,
@@ -36,7 +38,7 @@ impl Counted {
         let was_there = count > 0;
         match self {
             Self::Not => false,
-            Self::Deletion => !was_there,
+            Self::Deletion | Self::Expiry => !was_there,
             Self::MissingKey(_) => was_there,
             Self::Element(place) => place.is_new == was_there,
             Self::Length => true,
@@ -49,6 +51,7 @@ impl Counted {
             (Self::Deletion, Reply::Deleted(dot)) if is_last => *dot = None,
             (Self::MissingKey(own), Reply::Deleted(dot)) => *dot = Some(own),
             (Self::Deletion, Reply::Changed(changed)) if is_last => changed.done = false,
+            (Self::Expiry, Reply::Changed(changed)) => changed.done = false,
             (Self::Deletion, Reply::Altered(result)) => {
                 result.count = result.count.saturating_sub(1);
                 result.done = result.count > 0;

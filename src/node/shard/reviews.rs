@@ -1,7 +1,7 @@
 //! What the writer asks of the referee for each push of a request (PROTOCOL 3.14).
 
 use netdb_core::object::{CollectionKind, Name};
-use netdb_replication::{Reply, Review};
+use netdb_replication::{Reply, Review, sets_expiry};
 use netdb_store::Place;
 use netdb_store::exchange::Push;
 
@@ -100,7 +100,9 @@ impl<'a> RequestReviews<'a> {
 
     /// What the push at an index contributes to the count in the reply.
     pub(super) fn counted(&self, at: usize, push: &Push) -> Counted {
-        if self.is_of_value {
+        if self.review == Review::Rewrite && sets_expiry(push) {
+            Counted::Expiry
+        } else if self.is_of_value {
             Counted::Not
         } else if self.is_of_missing_key {
             Counted::MissingKey(push.dot)

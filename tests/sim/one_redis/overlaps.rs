@@ -7,7 +7,8 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::VoterRegions;
 use netdb_node::replication::ConsistencyLevel::Quorum;
 use netdb_node::replication::{
-    Call, CollectionWrite, Consistency, PeerMessage, PutMode, Reply, Request, bundled,
+    Call, Change, CollectionWrite, Consistency, ExpiryCondition, PeerMessage, PutMode, Reply,
+    Request, bundled,
 };
 use netdb_store::InjectedFault;
 
@@ -309,6 +310,65 @@ fn a_deletion_of_several_keys_must_take_one_that_a_decision_has_just_created() {
             world.demand(ALL, of_old != nothing[0] || of_new == nothing[1])
         });
     }
+}
+
+/// The decision has found no expiry, so it is the earlier write. With a late push it is applied when the
+/// push arrives, and otherwise it is still pending.
+#[test]
+fn the_expiry_of_a_collection_must_follow_the_decision_beside_it() {
+    const LAST: &str = "an_expiry_is_ordered_after_a_decision";
+    const PLAIN_MS: u64 = 4_000_000_000_000;
+    for (decided_ms, left_ms) in [(0, None), (2 * PLAIN_MS, Some(PLAIN_MS))] {
+        for delay in [None, Some(PUSH_DELAY)] {
+            let profiles = with(InjectedFault::MergeExpiries, quiet());
+            notices(LAST, profiles, |world| {
+                let [primary, node, _] = world.warm_up()?;
+                let key = || Bytes::from("pool:set");
+                let expire = |at_ms, only_if| Request::Update {
+                    key: key(),
+                    change: Change::End { at_ms, only_if },
+                };
+                world.request(node, Add.request(key()), Quorum)?;
+                world.net.late_pushes_to = delay.map(|delay| (primary, delay));
+                let decided = expire(decided_ms, ExpiryCondition::Endless);
+                let decided = world.send_request(primary, decided, Quorum);
+                let (plain, _) =
+                    world.request(node, expire(PLAIN_MS, ExpiryCondition::Any), Quorum)?;
+                let is_done = |reply| matches!(reply, Reply::Changed(changed) if changed.done);
+                let was_first = is_done(world.await_reply(decided)?);
+                let ends_at_ms = match world
+                    .request(node, Request::Describe { key: key() }, Quorum)?
+                    .0
+                {
+                    Reply::Held(summary) => summary.and_then(|of| of.ends_at_ms),
+                    other => panic!("{other:?}"),
+                };
+                let is_last = is_done(plain) == left_ms.is_some() && ends_at_ms == left_ms;
+                world.demand(LAST, !was_first || is_last)
+            });
+        }
+    }
+}
+
+#[test]
+fn only_one_of_two_clients_removes_the_expiry_of_a_collection() {
+    let played = play("persist", quiet(), |world| {
+        let [_, one, other] = world.warm_up()?;
+        let key = || Bytes::from("pool:set");
+        for command in [Add, Expire] {
+            world.request(one, command.request(key()), Quorum)?;
+        }
+        let ids = [one, other].map(|node| {
+            let change = Change::Persist;
+            world.send_request(node, Request::Update { key: key(), change }, Quorum)
+        });
+        let mut removals = 0;
+        for id in ids {
+            removals += u8::from(matches!(world.await_reply(id)?, Reply::Changed(of) if of.done));
+        }
+        world.demand("an_expiry_is_removed_once", removals == 1)
+    });
+    assert!(played.is_ok(), "{played:?}");
 }
 
 #[test]

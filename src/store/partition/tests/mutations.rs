@@ -102,6 +102,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ReviewWithdrawnRuns
         | InjectedFault::KeepCountedItems
         | InjectedFault::SkipMissingKeys
+        | InjectedFault::MergeExpiries
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
