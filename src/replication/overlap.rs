@@ -255,6 +255,27 @@ impl Overlap {
         self.latest_ms = self.latest_ms.max(version.hlc.wall_ms());
     }
 
+    /// A new value may have lost to a version that a decision has replaced since, and also be ordered after
+    /// that decision. The new value must then stay, or the row would be left without any.
+    fn keep_last_value(&mut self, copy: &Partition) -> Result<(), StoreError> {
+        let own = self.push.dot;
+        let is_new_value = self.review != Review::Rewrite
+            && (self.push.versions.get(own)).is_some_and(|version| version.part.is_none());
+        if is_new_value
+            && self.losers.contains(own)
+            && !copy.breaks(InjectedFault::RemoveLastValue)
+            && copy
+                .versions(&self.push.key)?
+                .dots()
+                .all(|dot| self.losers.contains(dot))
+        {
+            self.losers = (self.losers.iter())
+                .filter(|(actor, _)| *actor != own.actor)
+                .collect();
+        }
+        Ok(())
+    }
+
     /// Removes the losing versions from a copy or draft, and returns the pushes of those removals.
     ///
     /// # Errors
@@ -265,6 +286,7 @@ impl Overlap {
         copy: &mut Partition,
         wall_ms: u64,
     ) -> Result<Vec<Push>, StoreError> {
+        self.keep_last_value(copy)?;
         let is_element = self.deleted_collection().is_some();
         let mut rows = Vec::from_iter((!is_element).then(|| self.push.key.clone()));
         // A deletion that is ordered after one element of another command must also remove that

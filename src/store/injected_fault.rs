@@ -236,4 +236,6 @@ pub enum InjectedFault {
     SkipMissingKeys,
     /// N121: the referee does not compare a collection's new expiry time with its key (R88).
     MergeExpiries,
+    /// N122: the referee removes a new value together with all other versions of its row (R57).
+    RemoveLastValue,
 }

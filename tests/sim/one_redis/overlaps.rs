@@ -7,8 +7,8 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::VoterRegions;
 use netdb_node::replication::ConsistencyLevel::Quorum;
 use netdb_node::replication::{
-    Call, Change, CollectionWrite, Consistency, ExpiryCondition, PeerMessage, PutMode, Reply,
-    Request, bundled,
+    Call, Change, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, PeerMessage, PutMode,
+    Reply, Request, SetExpiry, bundled,
 };
 use netdb_store::InjectedFault;
 
@@ -16,8 +16,8 @@ use super::{INVARIANT, rows_are_lost};
 use crate::canaries::{FAILOVER_MS, notices, play, quiet, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
-    self, Add, Del, Expire, Get, GetField, Incr, Length, Push, PushIfExists, PushInScript, Remove,
-    Set, SetField,
+    self, Add, Del, Expire, Get, GetField, GetSet, Incr, Length, Push, PushIfExists, PushInScript,
+    Remove, Set, SetField,
 };
 use crate::clients::pool::IGNORED;
 use crate::plan::Profile;
@@ -279,6 +279,42 @@ fn a_write_after_a_decision_must_replace_the_value_that_the_decision_saw() {
             world.pass(1_000)?;
             let value = world.read_on(primary, Get, &key);
             world.demand(REPLACED, value == Some(Reply::Value(right)))?;
+        }
+        Ok(())
+    });
+}
+
+/// The late value loses to one that expires earlier. In some round it arrives while the decision that has
+/// replaced that value is pending.
+#[test]
+fn three_writes_at_once_must_leave_a_value() {
+    const STAYS: &str = "a_written_key_has_a_value";
+    let profiles = with(InjectedFault::RemoveLastValue, quiet());
+    notices(STAYS, profiles, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        world.net.late_pushes_to = Some((primary, PUSH_DELAY));
+        for round in 0..30 {
+            let key = Bytes::from(format!("pool:three{round}"));
+            world.begin_on(node, Set(1), &key);
+            let lag = PUSH_DELAY - Duration::from_millis(2) + Duration::from_micros(200) * round;
+            world.run_until(world.now + lag)?;
+            let change = Change::Set {
+                value: "2".into(),
+                ends: SetExpiry::At(4_000_000_000_000),
+                only_if: OnlyIf::Always,
+                is_swap: false,
+            };
+            let expiring = Request::Update {
+                key: key.clone(),
+                change,
+            };
+            world.send_request(primary, expiring, Quorum);
+            world.begin_on(primary, GetSet(3), &key);
+            world.pass(300)?;
+            world.demand(
+                STAYS,
+                world.read_on(primary, Get, &key) != Some(Reply::Value(None)),
+            )?;
         }
         Ok(())
     });

@@ -103,6 +103,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::KeepCountedItems
         | InjectedFault::SkipMissingKeys
         | InjectedFault::MergeExpiries
+        | InjectedFault::RemoveLastValue
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
