@@ -63,7 +63,7 @@ pub use cluster::regions::RegionError;
 pub use collections::parts::{ElementsOfParts, PartsOfElements, kind_of_part};
 pub use collections::streams::is_stream_element;
 pub use coordinator::Coordinator;
-pub use coordinator::batch::ShardBatch;
+pub use coordinator::batch::{KeyContents, ShardBatch};
 pub use coordinator::read_snapshot::{ReadSnapshot, SnapshotTerms};
 pub use coordinator::wait::Holder;
 pub use copies::Copies;

@@ -8,7 +8,7 @@ use netdb_core::object::{CollectionKind, Namespace};
 use netdb_core::placement::{Keyspace, PartitionId};
 use serde::{Deserialize, Serialize};
 
-use crate::change::Change;
+use crate::change::{Change, OnlyIf};
 use crate::elements::{CollectionRead, CollectionWrite};
 use crate::lengths::total_len;
 use crate::reply::Reply;
@@ -437,6 +437,20 @@ impl Request {
             }
             Self::Alter { alter, .. } => alter.replaces(),
             _ => false,
+        }
+    }
+
+    /// Whether the request deletes the elements of its key, if the key has any.
+    pub fn clears(&self) -> bool {
+        match self {
+            Self::Update {
+                change: Change::Set {
+                    only_if, is_swap, ..
+                },
+                ..
+            } => *only_if != OnlyIf::Absent && !is_swap,
+            Self::Update { change, .. } => matches!(change, Change::End { at_ms: 0, .. }),
+            _ => self.may_clear(),
         }
     }
 

@@ -155,6 +155,7 @@ fn finish(
     }
     let after = context.session.protocol;
     answer(result, before, after, is_answered, replies);
+    context.session.admitted = None;
     if let Some(call) = context.session.pipelined.take()
         && replies.is_blocked()
     {

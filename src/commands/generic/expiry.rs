@@ -8,7 +8,7 @@ use netdb_node::change::{Change, ExpiryCondition};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::{Failure, quoted};
-use netdb_server::spec::{Args, BatchContext, Keys, Pipelining, Spec};
+use netdb_server::spec::{Args, BatchContext, Keys, Pipelining, PlainWrite, Spec};
 
 use crate::options::{AT_MS, AT_SECONDS, CONDITION, MS, SECONDS, Unit, has_word};
 use crate::refusal::bail;
@@ -37,7 +37,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the expiration time of a key as a Unix timestamp.")
         .run_in_batch(|context, args| when(context, args, |at_ms, _| seconds(at_ms))),
     BASE.command("persist", WRITE_FAST)
-        .pipelined(|_| Pipelining::WaitsForAll)
+        .pipelined(|_| Pipelining::Plain(PlainWrite::Expiry))
         .args(&[KEY])
         .since("2.2.0")
         .summary("Removes the expiration time of a key.")
@@ -112,8 +112,9 @@ fn condition(args: &Args) -> Result<ExpiryCondition, Failure> {
 /// The primary decides an expiry that has a condition.
 fn end_pipelining(args: &Args) -> Pipelining {
     match condition(args) {
-        Ok(ExpiryCondition::Any) | Err(_) => Pipelining::WaitsForAll,
+        Ok(ExpiryCondition::Any) => Pipelining::Plain(PlainWrite::Expiry),
         Ok(_) => Pipelining::Short,
+        Err(_) => Pipelining::Waits,
     }
 }
 

@@ -9,7 +9,7 @@ use netdb_server::data_types::DataType;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::glob::{self, PATTERN_BYTES_MAX};
 use netdb_server::outcome::{count_yes, succeeded};
-use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Outcome, Pipelining, Spec, Worker};
 
 use crate::options::OptionReader;
 use crate::refusal::bail;
@@ -34,6 +34,10 @@ const BASE: Spec = Spec::family("generic");
 const OF_KEYS: Spec = BASE.args(&[KEY.multiple()]).keys(Keys::ALL);
 const DEL: Spec = OF_KEYS
     .access(&[DELETE])
+    .pipelined(|args| match args.len() {
+        2 => Pipelining::PLAIN,
+        _ => Pipelining::Waits,
+    })
     .run_in_batch(|context, args| context.delete_at_one_time(args, |replies| count_yes(&replies)));
 const EXISTS: Spec = OF_KEYS
     .access(&[INSPECT])

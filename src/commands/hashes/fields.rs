@@ -39,6 +39,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              fields remain.",
         )
         .access(&[REMOVE])
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(|context, args| remove(context, args, Hash)),
     BASE.command("hexists", READ_FAST)
         .args(&[KEY, FIELD])
@@ -94,6 +95,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, DATA])
         .summary("Sets the values of multiple fields.")
         .access(&[UPDATE])
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(hmset),
     BASE.command("hrandfield", READ)
         .args(&[KEY, RANDOM.optional()])
@@ -109,6 +111,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, DATA])
         .summary("Creates or modifies the value of a field in a hash.")
         .access(&[UPDATE])
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(|context, args| {
             let parts = puts(args, "hset")?;
             counted(context, hash(args.take(1)), parts)

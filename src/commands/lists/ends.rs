@@ -5,7 +5,9 @@ use netdb_core::object::CollectionKind::List;
 use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Side};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, LaneBy, Pipelining, Spec};
+use netdb_server::spec::{
+    Arg, Args, BatchContext, Context, Keys, LaneBy, Pipelining, PlainWrite, Spec,
+};
 
 use crate::elements::arguments::TIMEOUT;
 use crate::elements::ordered::in_parts;
@@ -102,7 +104,7 @@ pub(super) fn list(key: Bytes) -> Collection {
 
 fn push_pipelining(args: &Args) -> Pipelining {
     match short_if_undivided(args) {
-        Pipelining::Short => Pipelining::Push,
+        Pipelining::Short => Pipelining::Plain(PlainWrite::Push),
         other => other,
     }
 }

@@ -30,6 +30,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MEMBER.multiple()])
         .summary("Adds one or more members to a set. Creates the key if it doesn't exist.")
         .access(&[INSERT])
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(sadd),
     BASE.command("scard", READ_FAST)
         .args(&[KEY])
@@ -83,6 +84,7 @@ pub(super) const COMMANDS: &[Spec] = &[
              removed.",
         )
         .access(&[REMOVE])
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(|context, args| remove(context, args, Set)),
     BASE.command("sscan", READ)
         .args(SCAN)

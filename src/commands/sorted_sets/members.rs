@@ -161,7 +161,8 @@ fn zadd_pipelining(args: &Args) -> Pipelining {
         Ok((options, _)) if options.increases || options.only != ScoreCondition::default() => {
             short_if_undivided(args)
         }
-        _ => Pipelining::Waits,
+        Ok(_) => Pipelining::PLAIN,
+        Err(_) => Pipelining::Waits,
     }
 }
 

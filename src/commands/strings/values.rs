@@ -55,6 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Sets both string value and expiration time in milliseconds of a key. The key is \
              created if it doesn't exist.",
         )
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(|context, args| set_with_end(context, args, Unit::PX, "psetex")),
     BASE.command("set", ADD)
         .and(flags!(NEVER_IN_STEPS))
@@ -81,6 +82,7 @@ pub(super) const COMMANDS: &[Spec] = &[
             "Sets the string value and expiration time of a key. Creates the key if it doesn't \
              exist.",
         )
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(|context, args| set_with_end(context, args, Unit::EX, "setex")),
     BASE.command("setnx", ADD_FAST)
         .args(&[KEY, VALUE])
@@ -227,14 +229,12 @@ fn set(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
 /// The primary decides a `SET` that depends on the old value.
 fn set_pipelining(args: &Args) -> Pipelining {
     let has = |option| has_word(args, 3, option);
-    if args.len() == 3 {
-        Pipelining::Waits
-    } else if has("get") {
+    if has("get") {
         Pipelining::Long
     } else if has("nx") || has("xx") || has("keepttl") {
         Pipelining::Short
     } else {
-        Pipelining::Waits
+        Pipelining::PLAIN
     }
 }
 

@@ -143,7 +143,8 @@ impl StandIn for Late {
                 ..
             }
         );
-        if self.keeps_order() && (request.needs_primary() || request.counts()) && !is_report {
+        let is_decided = request.needs_primary() || request.counts() || batch.decides_writes();
+        if self.keeps_order() && is_decided && !is_report {
             return Some(Submitted::Deferred(self.delay(Err(request.clone()))));
         }
         let is_late = match request {

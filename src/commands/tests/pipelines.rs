@@ -43,8 +43,19 @@ async fn a_run_of_decisions_travels_as_a_whole_and_a_read_waits_for_it() {
 }
 
 #[tokio::test]
-async fn a_plain_write_waits_for_decisions() {
-    let lines = "INCR n\nSET n 7 EX 100\nINCR n\n";
+async fn a_short_plain_write_travels_with_the_decision_before_it() {
+    let lines = "SET n 1\nINCR n\nSET n 7 EX 100\nINCR n\n";
+    expect_runs(lines, &[3], "+OK\r\n:2\r\n+OK\r\n:8\r\n").await;
+}
+
+#[tokio::test]
+async fn a_plain_write_waits_if_it_is_long_or_one_of_many_or_behind_a_script() {
+    let lines = format!("INCR n\nSADD s{}\nINCR n\n", " a".repeat(64));
+    expect_runs(&lines, &[1, 1], ":1\r\n:1\r\n:2\r\n").await;
+    let lines = format!("INCR n\n{}INCR n\n", "SET k v\n".repeat(20));
+    let replies = format!(":1\r\n{}:2\r\n", "+OK\r\n".repeat(20));
+    expect_runs(&lines, &[17, 1], &replies).await;
+    let lines = "EVAL \"return 1\" 0\nSET n 7\nINCR n\n";
     expect_runs(lines, &[1, 1], ":1\r\n+OK\r\n:8\r\n").await;
 }
 

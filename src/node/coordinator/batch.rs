@@ -10,6 +10,7 @@
 use std::sync::Arc;
 
 use arc_swap::Guard;
+use bytes::Bytes;
 use netdb_core::invariant;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
@@ -21,6 +22,7 @@ use netdb_store::{InjectedFault, Partition};
 
 use super::Coordinator;
 use super::leasing::is_leased;
+use crate::collections::clear::rows_of_elements;
 use crate::copies::Copies;
 use crate::shard::Shard;
 use crate::shard::route::Role;
@@ -43,6 +45,15 @@ pub struct ShardBatch<'a> {
     /// When the next requests reached this node, if that was before their submission.
     arrived: Option<Instant>,
     is_admitted: bool,
+}
+
+/// What a copy holds under a key.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyContents {
+    /// Whether the key has a string or a number.
+    pub has_value: bool,
+    /// The number of its stored elements, visible or not.
+    pub elements: u64,
 }
 
 /// A locked shard, and the view at the time of locking.
@@ -121,13 +132,7 @@ impl<'a> ShardBatch<'a> {
             ..
         } = self.coordinator;
         invariant!(partition == request.partition(&copies.keyspace()));
-        let held = self.held.take().filter(|held| held.has(copies, partition));
-        let mut held = held.unwrap_or_else(|| LockedShard {
-            of: partition,
-            view: copies.current_view(),
-            shard: copies.shard_of(partition).lock(),
-            left: REQUESTS_MAX,
-        });
+        let mut held = self.lock(partition);
         let has_regions = held.view.has_regions() && !copies.breaks(InjectedFault::AwaitFarOwners);
         let consistency = if has_regions {
             consistency
@@ -183,6 +188,36 @@ impl<'a> ShardBatch<'a> {
         held.left = held.left.saturating_sub(1);
         self.held = Some(held).filter(|held| held.left > 0);
         reply
+    }
+
+    /// Takes the lock of a partition's shard out of the batch, or waits for that lock.
+    fn lock(&mut self, partition: PartitionId) -> LockedShard<'a> {
+        let copies = &self.coordinator.copies;
+        let held = self.held.take().filter(|held| held.has(copies, partition));
+        held.unwrap_or_else(|| LockedShard {
+            of: partition,
+            view: copies.current_view(),
+            shard: copies.shard_of(partition).lock(),
+            left: REQUESTS_MAX,
+        })
+    }
+
+    /// What a stored key of this partition holds; none unless this node has a current copy.
+    pub fn contents(
+        &mut self,
+        now: Now,
+        partition: PartitionId,
+        key: &Bytes,
+    ) -> Option<KeyContents> {
+        let (held, leases) = (self.lock(partition), self.coordinator.copies.leases());
+        let held = self.held.insert(held);
+        let is_current = held.shard.serves(&held.view, partition)
+            && leases.is_current(Some(partition), now.mono);
+        let copy = held.shard.partition(partition).filter(|_| is_current)?;
+        Some(KeyContents {
+            has_value: copy.value_of(key, now.wall_ms).ok()?.is_some(),
+            elements: rows_of_elements(copy, key).ok()?,
+        })
     }
 
     /// Passes a request to the group, or to the first owner that serves, which may be this node.

@@ -23,7 +23,7 @@ use netdb_node::request::{
     CollectionWrite, Consistency, ConsistencyLevel, OrderedWrite, Reply, Request, RequestError,
     ScoreCondition,
 };
-use netdb_node::{Effect, ShardBatch};
+use netdb_node::{Effect, KeyContents, ShardBatch};
 use netdb_store::Authorship;
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -64,6 +64,8 @@ pub struct RequestBatch<'a> {
     bundle: Option<(Instant, BundleRun)>,
     /// How many rows the requests of that bundle push to a peer.
     bundled_rows: usize,
+    /// Whether the primary runs the next writes, even those that any owner could run.
+    decides_writes: bool,
 }
 
 impl<'a> Requests<'a> {
@@ -128,7 +130,32 @@ impl<'a> RequestBatch<'a> {
             joined: None,
             bundle: None,
             bundled_rows: 0,
+            decides_writes: false,
         }
+    }
+
+    /// Says whether the primary is to run the next writes, behind the client's pending decisions.
+    pub fn decide_writes(&mut self, decides: bool) {
+        self.decides_writes = decides;
+    }
+
+    /// Whether the primary is to run the next writes.
+    #[cfg(feature = "testing")]
+    pub fn decides_writes(&self) -> bool {
+        self.decides_writes
+    }
+
+    /// What a stored key of this partition holds; none unless this node has a current copy that it can
+    /// read without waiting for a disk.
+    pub fn contents(&mut self, partition: PartitionId, key: &Bytes) -> Option<KeyContents> {
+        if self.requests.path.store.reads_slowly() {
+            return None;
+        }
+        if self.joined.is_some() {
+            self.release();
+        }
+        let (now, plane) = (self.now(), &self.requests.path.plane);
+        plane.near_disk(|| self.shards.contents(now, partition, key))
     }
 
     /// Runs a request as far as this node can, and returns the reply or a channel for it. Reads and
@@ -205,7 +232,8 @@ impl<'a> RequestBatch<'a> {
         consistency: Consistency,
         mut request: Request,
     ) -> Submitted {
-        match Put::of(&mut request).and_then(|put| self.join(put, session, consistency)) {
+        let put = Put::of(&mut request).filter(|_| !self.decides_writes);
+        match put.and_then(|put| self.join(put, session, consistency)) {
             Some(receiver) => Submitted::Waiting(receiver),
             None => self.submit(Some(session), consistency, request),
         }
@@ -433,6 +461,7 @@ impl<'a> RequestBatch<'a> {
         let requests = self.requests;
         // `EXEC` compares a watched key on the primary, so `WATCH` must look there too.
         matches!(request, Request::Fingerprint { .. })
+            || self.decides_writes && request.is_write()
             || request.counts() && requests.counter_mode(session) == CounterMode::Primary
             || request.is_unrepeatable()
                 && requests.decides_unrepeatable(partition, consistency.write)
@@ -458,6 +487,9 @@ impl<'a> RequestBatch<'a> {
             return submitted;
         };
         let permit = session.map(|session| session.last_decision().begin());
+        if let Some(permit) = permit.as_ref().filter(|_| self.will_clear(&request)) {
+            permit.claim();
+        }
         let (requests, session) = (self.requests.detach(), session.cloned());
         Submitted::Deferred(reply_of(async move {
             match submitted.wait().await {
@@ -473,6 +505,17 @@ impl<'a> RequestBatch<'a> {
                 reply => reply,
             }
         }))
+    }
+
+    /// Whether a decision is expected to delete elements, which may take steps. No later command then
+    /// follows it. A plain write must not fail for having become a decision, so there a doubt is enough.
+    fn will_clear(&mut self, request: &Request) -> bool {
+        let Some(key) = request.key().filter(|_| request.clears()) else {
+            return false;
+        };
+        let partition = self.requests.keyspace().partition_of(key);
+        let contents = self.contents(partition, key);
+        contents.map_or(self.decides_writes, |contents| contents.elements > 0)
     }
 
     /// Whether a bundle must end. None of its rows is confirmed before its end, and the deletion of one key

@@ -66,9 +66,16 @@ fn may_write(context: &Context<'_>, command: &[Bytes]) -> bool {
     row.is(CommandFlags::WRITE | CommandFlags::SPREADS)
 }
 
-/// Whether a command may begin although `replies` are blocked. If so, the caller must run it,
-/// because the pipeline has admitted it.
-pub(super) fn follows(context: &Context<'_>, decoded: &mut Decoded, replies: &mut Replies) -> bool {
+/// Whether a command may begin before the pending `replies` have arrived. If so, the caller must run it,
+/// because the pipeline may have admitted it.
+pub(super) fn may_begin(
+    context: &mut Context<'_>,
+    decoded: &mut Decoded,
+    replies: &mut Replies,
+) -> bool {
+    if !replies.is_blocked() {
+        return true;
+    }
     let Decoded::Command(command) = decoded else {
         return false;
     };

@@ -64,7 +64,7 @@ use crate::transaction::exec;
 use crate::transaction::exec_lock::ALONE_PAUSE;
 use backlog::Backlog;
 use client_memory::{Account, AnswerAccount, SessionMemory};
-use decoded::{answer, follows, is_bare_multi, pause_for, resolve_name};
+use decoded::{answer, is_bare_multi, may_begin, pause_for, resolve_name};
 use lookahead::{Lookahead, PIPELINE_BYTES_MIN};
 use pause::PauseScope;
 use replies::Replies;
@@ -490,7 +490,7 @@ impl Connection {
                     let held_for = held_for.or_else(|| {
                         let waits = is_running
                             && is_bare_multi(&decoded, &self.decoder, &self.input)
-                            || replies.is_blocked() && !follows(&context, &mut decoded, replies);
+                            || !may_begin(&mut context, &mut decoded, replies);
                         waits.then_some(Rest::MayHaveMore)
                     });
                     if let Some(rest) = held_for {

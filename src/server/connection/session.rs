@@ -75,6 +75,9 @@ pub struct Session {
     pub is_repeated: bool,
     /// The current command, if it has begun as one of a pipeline of decisions.
     pub pipelined: Option<PipelinedCall>,
+    /// The next command, if it has been admitted behind pending decisions. It must then begin as a
+    /// decision, whatever has changed since.
+    pub admitted: Option<PipelinedCall>,
     /// The pending calls that later calls of the same command can join, as `PFADD`s do.
     pub gathering: CallGathering,
     /// Counts the memory of answers from primaries until the connection counts them as output.
@@ -142,6 +145,7 @@ impl Session {
             is_repeated: false,
             called: None,
             pipelined: None,
+            admitted: None,
             gathering: CallGathering::default(),
             answers: AnswerAccount::default(),
             consistency: None,

@@ -26,7 +26,15 @@ pub(crate) fn attempt(
 ) -> Result<Outcome, Failure> {
     let is_program = row.is_program_in(context, args);
     if (is_program || row.pipelining.is_some()) && !context.session.transaction.is_running() {
-        context.session.pipelined = PipelinedCall::of(context, row, args, is_program);
+        let admitted = context.session.admitted.take();
+        let call = admitted.or_else(|| PipelinedCall::of(context, row, args, is_program, None));
+        context.session.pipelined = call;
+        if call.is_some_and(PipelinedCall::is_plain) {
+            context.decide_writes(true);
+            let outcome = here(context, row, args);
+            context.decide_writes(false);
+            return outcome;
+        }
     }
     if !is_program && row.has_several_reads(args) && !context.node.is_in_turn() {
         context.tell_misses(row, args);

@@ -5,6 +5,9 @@
 //! earlier ones there. So a run of decisions of one group travels as a whole, and the first other
 //! command waits for all of them. Each row [says](Pipelining) which of its calls are such requests.
 //!
+//! A plain write would have to wait for the decisions before it, and then take its own round trip. So a
+//! short one becomes a decision too, and travels with them.
+//!
 //! `MULTI`, the queued commands and `EXEC` do not wait either. A transaction is one such request if
 //! nothing of it is left to this node (`transaction::remote`); otherwise later commands wait for it.
 //!
@@ -15,11 +18,14 @@
 use bytes::Bytes;
 use netdb_config::CounterMode;
 use netdb_core::placement::PartitionId;
+use netdb_node::KeyContents;
 use netdb_runtime::KeyAccess;
 
 use super::program::stored_keys;
 use crate::pubsub::keyspace_events::Events;
-use crate::spec::{Args, Body, CommandFlags, Context, Pipelining, Spec};
+use crate::spec::{
+    Args, BULK_ROWS_MIN, Body, CommandFlags, Context, Pipelining, PlainWrite, Spec, size_of_call,
+};
 
 /// Most pending decisions whose replies may be long. Their length is not known before they have
 /// arrived, and they cannot be asked for again. Decisions with short replies are bounded only by
@@ -30,6 +36,21 @@ const LONG_PENDING_MAX: usize = 32;
 /// as much as a link carries in a round trip of some milliseconds.
 const PENDING_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+/// Most plain writes in a row that become decisions. The next one waits, so that a pipeline with few
+/// decisions leaves most of its writes to the asked node.
+const PLAIN_IN_A_ROW_MAX: usize = 16;
+
+/// Most bytes of a plain write that becomes a decision. A longer one takes more time than a round trip.
+const PLAIN_BYTES_MAX: usize = 16 * 1024;
+
+/// No plain write follows decisions with more bytes than this, nor a program. These may have made the key
+/// too large to be replaced in one step, or may need steps themselves.
+const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
+
+/// Most elements of a key whose new expiry time is a decision. If that time has passed when the primary
+/// runs it, the elements must be deleted in one step.
+const EXPIRING_ELEMENTS_MAX: u64 = 8_192;
+
 /// A call that need not wait for earlier decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PipelinedCall {
@@ -38,24 +59,31 @@ pub struct PipelinedCall {
     pipelining: Pipelining,
     /// The partition whose Raft group decides the call.
     partition: PartitionId,
+    /// The size of the arguments; the largest number for a program, which may write anything.
+    bytes: usize,
 }
 
 impl PipelinedCall {
-    /// Describes a call for the pipeline; none if the call must wait for earlier decisions.
+    /// Describes a call for the pipeline; none if the call must wait for earlier decisions. With `pending`,
+    /// the call is to follow these decisions.
     pub(crate) fn of(
         context: &Context<'_>,
         row: &Spec,
         args: &Args,
         is_program: bool,
+        pending: Option<&DecisionPipeline>,
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
         let session = &*context.session;
-        let is_local = pipelining == Pipelining::Push && !context.node.requests().is_sharded();
-        if matches!(pipelining, Pipelining::Waits | Pipelining::WaitsForAll)
-            || is_local
-            || session.is_scripted
-            || context.node.is_in_turn()
-        {
+        let waits = match pipelining {
+            Pipelining::Waits | Pipelining::WaitsForAll => true,
+            Pipelining::Plain(PlainWrite::Other) => pending.is_none(),
+            Pipelining::Plain(PlainWrite::Push) => {
+                pending.is_none() && !context.node.requests().is_sharded()
+            }
+            _ => false,
+        };
+        if waits || session.is_scripted || context.node.is_in_turn() {
             return None;
         }
         let goes_at_once = if is_program {
@@ -85,15 +113,28 @@ impl PipelinedCall {
             Some(context.stored_key(args.all().get(at)?.clone()))
         };
         let partition = partition_of(context, first_key.as_ref());
-        let is_decided = pipelining != Pipelining::Push
-            || (context.node.requests())
-                .decides_unrepeatable(partition, context.consistency().write);
+        let is_decided = match (pipelining, first_key) {
+            (Pipelining::Plain(write), Some(key)) => {
+                is_decision(write, context, args, partition, key, pending)
+            }
+            _ => true,
+        };
         is_decided.then_some(Self {
             name: row.name,
             is_program,
             pipelining,
             partition,
+            bytes: if is_program {
+                usize::MAX
+            } else {
+                size_of_call(args)
+            },
         })
+    }
+
+    /// Whether the call is a decision only because the pipeline has made it one.
+    pub(crate) fn is_plain(self) -> bool {
+        matches!(self.pipelining, Pipelining::Plain(_))
     }
 
     /// A transaction with these stored keys; none if it waits for the pending decisions.
@@ -107,6 +148,7 @@ impl PipelinedCall {
             is_program: true,
             pipelining: Pipelining::Long,
             partition: partition_of(context, keys.first()),
+            bytes: usize::MAX,
         };
         let is_in_order = |last: Self| last.shares_group(context, call);
         (may_send_program(context) && pending.last.is_none_or(is_in_order)).then_some(call)
@@ -118,6 +160,36 @@ impl PipelinedCall {
             .requests()
             .keeps_order_between(self.partition, other.partition)
     }
+}
+
+/// Whether a plain write of a stored `key` is a decision. `pending` are the decisions that it would follow.
+fn is_decision(
+    write: PlainWrite,
+    context: &Context<'_>,
+    args: &Args,
+    partition: PartitionId,
+    key: Bytes,
+    pending: Option<&DecisionPipeline>,
+) -> bool {
+    let (requests, level) = (context.node.requests(), context.consistency().write);
+    if write == PlainWrite::Push && requests.decides_unrepeatable(partition, level) {
+        return true;
+    }
+    let follows = pending.is_some_and(|pending| {
+        (write == PlainWrite::Expiry || pending.plain_in_a_row < PLAIN_IN_A_ROW_MAX)
+            && args.len() < BULK_ROWS_MIN
+            && size_of_call(args) <= PLAIN_BYTES_MAX
+            && pending.bytes <= FOLLOWED_BYTES_MAX
+    });
+    let is_due = if write == PlainWrite::Expiry {
+        let is_due = |key: KeyContents| {
+            (follows || key.has_value && pending.is_none()) && key.elements <= EXPIRING_ELEMENTS_MAX
+        };
+        context.contents(partition, &key).is_some_and(is_due)
+    } else {
+        follows
+    };
+    is_due && requests.can_decide(&[key], level)
 }
 
 /// Whether a command could take effect before an earlier request of its connection, which this node has
@@ -145,8 +217,8 @@ pub(crate) fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -
     let is_in_use = |key: &Bytes| session.conflicts_with(key, access);
     writes && !matches!(row.body, Some(Body::InBatch(_)))
         || row.is_program_in(context, &args)
-        || has_write && row.pipelining_of(&args, false) == Pipelining::WaitsForAll
-        || has_write && PipelinedCall::of(context, row, &args, false).is_some()
+        || has_write && row.pipelining_of(&args, false).waits_for_forwarded()
+        || has_write && PipelinedCall::of(context, row, &args, false, None).is_some()
         || stored_keys(context, row, &args).iter().any(is_in_use)
 }
 
@@ -174,6 +246,10 @@ fn may_send_program(context: &Context<'_>) -> bool {
 pub(crate) struct DecisionPipeline {
     /// The last pending decision, if another may follow it.
     last: Option<PipelinedCall>,
+    /// How many of the last pending decisions are writes that would be plain by themselves.
+    plain_in_a_row: usize,
+    /// The sum of the pending calls' [sizes](PipelinedCall::bytes).
+    bytes: usize,
     /// How many pending decisions may have long replies.
     long_count: usize,
     /// The bytes of the longest reply that has arrived since the first pending decision began.
@@ -191,7 +267,7 @@ impl DecisionPipeline {
 
     /// Whether this command may begin now, behind the pending decisions. If so, the caller must run
     /// it, because this changes the pipeline's state.
-    pub(crate) fn admit(&mut self, context: &Context<'_>, args: &Args) -> bool {
+    pub(crate) fn admit(&mut self, context: &mut Context<'_>, args: &Args) -> bool {
         let row = context.table.find_call(args.all()).map(|(_, row)| row);
         let (Some(last), Some(row)) = (self.last, row.filter(|row| row.accepts(args.len()))) else {
             return false;
@@ -202,23 +278,34 @@ impl DecisionPipeline {
         }
         let are_events_told = context.events().are_told();
         let is_queued = context.session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE);
+        let mut call = None;
         let follows = if is_queued || matches!(row.name, "multi" | "exec") {
             !are_events_told
         } else {
             // `add` opens the pipeline again when the call has begun as a decision.
             self.last = None;
-            let call = PipelinedCall::of(context, row, args, row.is_program_in(context, args));
+            let is_program = row.is_program_in(context, args);
+            call = PipelinedCall::of(context, row, args, is_program, Some(self));
             call.is_some_and(|call| {
                 let is_alike = (call.name, call.is_program) == (last.name, last.is_program);
                 last.shares_group(context, call) && (!are_events_told || is_alike)
             })
         };
         let sends_nothing = is_queued || row.name == "multi";
-        follows && (sends_nothing || context.session.causal_session.last_decision().follow())
+        let is_admitted =
+            follows && (sends_nothing || context.session.causal_session.last_decision().follow());
+        context.session.admitted = call.filter(|_| is_admitted);
+        is_admitted
     }
 
     /// Notes that a call has begun, and that it or an earlier call is pending.
     pub(crate) fn add(&mut self, call: PipelinedCall) {
+        let is_plain = matches!(
+            call.pipelining,
+            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other)
+        );
+        self.plain_in_a_row = if is_plain { self.plain_in_a_row + 1 } else { 0 };
+        self.bytes = self.bytes.saturating_add(call.bytes);
         self.long_count += usize::from(call.pipelining == Pipelining::Long);
         let fitting = PENDING_REPLY_BYTES_MAX / self.expected_bytes.max(1);
         let has_room = self.long_count < fitting.clamp(1, LONG_PENDING_MAX);
@@ -235,7 +322,10 @@ impl DecisionPipeline {
         if self.long_count > 0 {
             self.expected_bytes = self.longest_bytes;
         }
-        (self.last, self.long_count, self.longest_bytes) = (None, 0, 0);
+        *self = Self {
+            expected_bytes: self.expected_bytes,
+            ..Self::default()
+        };
     }
 }
 
@@ -250,6 +340,7 @@ mod tests {
             is_program: false,
             pipelining: Pipelining::Long,
             partition: PartitionId(0),
+            bytes: 0,
         };
         let mut count = 0;
         while count == 0 || pipeline.is_open() {

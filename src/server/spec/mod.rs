@@ -20,6 +20,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, DatabaseOrder, Namespace};
+use netdb_core::placement::PartitionId;
+use netdb_node::KeyContents;
 use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::{CausalSession, Handle, RequestBatch, Submitted};
@@ -38,7 +40,8 @@ pub use crate::outcome::Outcome;
 pub use args::{Arg, Args, Keys};
 pub use flags::CommandFlags;
 pub use parts::{Pace, await_disk};
-pub use pipelining::Pipelining;
+pub(crate) use pipelining::size_of_call;
+pub use pipelining::{Pipelining, PlainWrite};
 pub use table::{CommandTable, RowSet};
 pub(crate) use window::PIPELINE_STEP;
 pub use window::{BULK_ROWS_MIN, WriteWindow};
@@ -246,6 +249,16 @@ impl<'a> Context<'a> {
     /// Releases the shard lock, and sends what earlier requests have left to send.
     pub(super) fn release(&self) {
         self.batch.0.borrow_mut().release();
+    }
+
+    /// What a stored key holds; none unless this node has a current copy. Takes the shard lock.
+    pub(super) fn contents(&self, partition: PartitionId, key: &Bytes) -> Option<KeyContents> {
+        self.batch.0.borrow_mut().contents(partition, key)
+    }
+
+    /// Says whether the primary is to run the next writes.
+    pub(super) fn decide_writes(&self, decides: bool) {
+        self.batch.0.borrow_mut().decide_writes(decides);
     }
 
     /// The keyspace events that this connection's writes publish.

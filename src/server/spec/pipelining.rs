@@ -1,5 +1,7 @@
 //! What a row says about a call in a pipeline of decisions.
 
+use bytes::Bytes;
+
 use super::{Args, CommandFlags, Context, Spec};
 use crate::primary::program::stored_keys;
 
@@ -23,8 +25,9 @@ pub enum Pipelining {
     Short,
     /// `Short` if the primary answers the increments of this client, otherwise `Waits`.
     Counter,
-    /// `Short` if the call is a push to a list that this node has no copy of, otherwise `Waits`.
-    Push,
+    /// The call is one plain write, whose reply is about as long as a number. Behind pending decisions it
+    /// is `Short`, unless it is long.
+    Plain(PlainWrite),
     /// The call is one request for the primary, whose reply may be of any length.
     ///
     /// An atomic call is such a request, but runs in steps if the primary finds it too large. So an
@@ -32,6 +35,27 @@ pub enum Pipelining {
     /// `Long`. Such a call fails instead of taking steps if a later call has begun. If its keys
     /// have different primaries, it is always `Last`.
     Long,
+}
+
+impl Pipelining {
+    /// A plain write that is a decision only behind other decisions.
+    pub const PLAIN: Self = Self::Plain(PlainWrite::Other);
+
+    /// Whether the call may become a decision after it has begun.
+    pub(crate) fn waits_for_forwarded(self) -> bool {
+        matches!(self, Self::WaitsForAll | Self::Plain(PlainWrite::Expiry))
+    }
+}
+
+/// The kinds of plain writes. None is a decision unless a majority can be reached nearby.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlainWrite {
+    /// A push to a list. On a node without a copy of the list it is always a decision.
+    Push,
+    /// A change of the expiry. For a key with a value it is always a decision.
+    Expiry,
+    /// Any other write.
+    Other,
 }
 
 impl Spec {
@@ -73,9 +97,11 @@ impl Spec {
 /// large.
 fn is_short(args: &Args) -> bool {
     const BYTES_MAX: usize = 64 * 1024;
-    args.all()
-        .iter()
-        .map(|arg| arg.len() + size_of_val(arg))
-        .sum::<usize>()
-        <= BYTES_MAX
+    size_of_call(args) <= BYTES_MAX
+}
+
+/// The bytes of a call in memory, in which each argument also counts with a fixed size.
+pub(crate) fn size_of_call(args: &Args) -> usize {
+    let size = |arg: &Bytes| arg.len() + size_of_val(arg);
+    args.all().iter().map(size).sum()
 }

@@ -5,10 +5,10 @@ use std::thread;
 
 use netdb_resp::Value;
 
-use crate::support::client::text;
+use crate::support::client::{fields, text};
 use crate::support::cuttable::Cuttable;
 use crate::support::reshard::{await_group, await_partition_groups, owners, settled_cluster};
-use crate::support::{Cluster, SOON, call, eventually, same};
+use crate::support::{Cluster, LATER, SOON, call, eventually, same};
 
 fn words(line: &[&str]) -> Vec<String> {
     line.iter().map(|&word| word.into()).collect()
@@ -46,6 +46,77 @@ fn a_pipeline_of_decisions_and_plain_commands_keeps_its_order() {
     let commands = [&["SET", "set", "a", "XX"][..], &["APPEND", "set", "b"]].map(words);
     let expected = vec![Value::ok(), Value::Integer(2)];
     assert_eq!(connection.call_all(&commands), Ok(expected));
+}
+
+/// Each of these writes once waited for the decision before it, and so each decision took an entry of the log.
+#[test]
+fn plain_writes_travel_with_the_decisions_of_their_pipeline() {
+    let cluster = settled_cluster(3, 3);
+    let round = [
+        ("SET k 5", Value::ok()),
+        ("EXPIRE k 100", Value::Integer(1)),
+        ("HSET h f 1", Value::Integer(1)),
+        ("HINCRBY h f 1", Value::Integer(2)),
+        ("HDEL h f", Value::Integer(1)),
+        ("INCR k", Value::Integer(6)),
+        ("PERSIST k", Value::Integer(1)),
+        ("DEL k", Value::Integer(1)),
+        ("RPUSH q a", Value::Integer(1)),
+        ("RPUSHX q b", Value::Integer(2)),
+        ("LREM q 1 a", Value::Integer(1)),
+        ("LREM q 1 b", Value::Integer(1)),
+    ];
+    const ROUNDS: u64 = 100;
+    let (commands, expected): (Vec<_>, Vec<_>) = (0..ROUNDS)
+        .flat_map(|_| round.clone())
+        .map(|(line, reply)| (words(&Vec::from_iter(line.split(' '))), reply))
+        .unzip();
+    for node in &cluster.nodes {
+        let entries = || {
+            let group = fields(call(node, "NETDB DECISIONS")).unwrap();
+            group["committed"].parse::<u64>().unwrap()
+        };
+        // Writes do wait while the node has no lease.
+        eventually("few entries", LATER, || {
+            let before = entries();
+            assert_eq!(node.connect().call_all(&commands), Ok(expected.clone()));
+            let taken = entries() - before;
+            (taken < 2 * ROUNDS).then_some(()).ok_or(format!("{taken}"))
+        });
+    }
+}
+
+/// The primary deletes so large a key in steps. It may not do so if a later command has travelled with it.
+#[test]
+fn a_write_amid_a_pipeline_of_decisions_replaces_a_large_key() {
+    let cluster = settled_cluster(3, 3);
+    let mut add = words(&["SADD", "k"]);
+    add.extend((0..17_000).map(|member| member.to_string()));
+    let writes = [
+        (&["SET", "k", "a"][..], Value::ok(), 2),
+        (&["SET", "k", "a", "XX"], Value::ok(), 2),
+        (&["EXPIRE", "k", "0"], Value::Integer(1), 1),
+    ];
+    for (node, (write, reply, length)) in cluster.nodes.iter().zip(writes) {
+        let mut connection = node.connect();
+        assert_eq!(
+            connection.call_all(&[add.clone()]),
+            Ok(vec![Value::Integer(17_000)])
+        );
+        let commands = [
+            &["SETNX", "k", "v"][..],
+            write,
+            &["APPEND", "k", "b"],
+            &["DEL", "k"],
+        ];
+        let expected = vec![
+            Value::Integer(0),
+            reply,
+            Value::Integer(length),
+            Value::Integer(1),
+        ];
+        assert_eq!(connection.call_all(&commands.map(words)), Ok(expected));
+    }
 }
 
 /// The primary runs such neighbours in one step.
