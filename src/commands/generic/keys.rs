@@ -61,6 +61,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Moves a key to another database.")
         .keys(Keys::FIRST)
         .access(&[READ_AND_WRITE])
+        .and(flags!(RATHER_AS_ONE))
         .run(move_key),
     BASE.command("randomkey", READ)
         .summary("Returns a random key name from the database.")

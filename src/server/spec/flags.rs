@@ -56,7 +56,7 @@ bitflags::bitflags! {
         /// A call that the primary cannot run atomically fails, because in steps it would decide
         /// wrongly.
         const NEVER_IN_STEPS = 1 << 60;
-        /// The command uses several keys, and needs no majority. The primary runs it atomically if
+        /// The command makes several requests, and needs no majority. The primary runs it atomically if
         /// that needs no round trip to another region and a majority can be reached; otherwise its
         /// writes are plain ones.
         const RATHER_AS_ONE = 1 << 61;

@@ -68,7 +68,8 @@ impl Spec {
     pub(crate) fn is_program_in(&self, context: &Context<'_>, args: &Args) -> bool {
         let can_be_one = || {
             let keys = stored_keys(context, self, args);
-            keys.len() > 1
+            // One plain write is atomic by itself.
+            (keys.len() > 1 || !self.is(CommandFlags::WRITES_ARGUMENTS))
                 && (context.node.requests()).can_decide(&keys, context.consistency().write)
         };
         self.is_program(args)
