@@ -4,9 +4,10 @@
 //! both systems. It has 16,384 registers. An element belongs to one of them by its hash, and the
 //! register holds the longest run of zeros that followed in any of the hashes.
 //!
-//! Counters merge by the larger value of each register. So every command merges all concurrent
-//! values of a key, and a write replaces exactly the values that it has merged: elements that two
-//! nodes add at the same time all count.
+//! A write stores all registers again, so it would bring back a value that is deleted meanwhile. The
+//! primary therefore runs the writes, as far as that is cheap. Elsewhere, as in a split, they are plain.
+//! Counters merge by the larger value of each register. So every command merges all concurrent values of
+//! a key, and a write replaces exactly the values that it has merged.
 
 mod registers;
 
@@ -17,10 +18,11 @@ use netdb_core::clock::VersionVector;
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
+use netdb_server::primary::LaterProgram;
 use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Spec, Worker};
 
 use self::registers::{Registers, is_counted_in, is_sparse};
-use crate::rows::{ADD, ADD_FAST, CommandResult, INSERT, KEY, READ, READ_VALUE};
+use crate::rows::{ADD, ADD_FAST, CommandResult, INSERT, KEY, READ, READ_VALUE, flags};
 use crate::strings::values;
 
 const BASE: Spec = Spec {
@@ -52,18 +54,21 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Merges one or more HyperLogLog values into a single key.")
         .keys(Keys::ALL)
         .access(&[&["RW", "access", "insert"], READ_VALUE])
+        .and(flags!(RATHER_AS_ONE))
         .run(merge),
 ];
 
 fn add(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
-    let worker = context.worker();
-    let work = |key, calls| add_each(worker, key, calls);
-    Ok((context.session.gathering).run("pfadd", args.take(1), args.take_from(2), work))
+    let (worker, key) = (context.worker(), args.take(1));
+    let program = LaterProgram::of(context, &key);
+    let work = |key, calls| add_each(worker, program, key, calls);
+    Ok((context.session.gathering).run("pfadd", key, args.take_from(2), work))
 }
 
 /// Adds the elements of several calls with one write.
 async fn add_each(
     worker: Worker,
+    program: Option<LaterProgram>,
     key: Bytes,
     calls: Vec<Vec<Bytes>>,
 ) -> Result<Vec<Value>, Failure> {
@@ -74,23 +79,63 @@ async fn add_each(
     {
         return Ok(vec![Value::Integer(0); calls.len()]);
     }
-    let (mut registers, mut is_new) = (stored.registers()?, stored.values.is_empty());
-    let (mut replies, mut changes) = (Vec::with_capacity(calls.len()), 0);
-    for elements in &calls {
+    let decided = match program {
+        Some(program) => add_on_primary(program, &key, &calls).await?,
+        None => None,
+    };
+    // The primary publishes the event of its one write.
+    let told = usize::from(decided.is_some());
+    let changes = match decided {
+        Some(changes) => changes,
+        None => {
+            let (registers, changes) = added(&stored.values, &calls)?;
+            if changes.contains(&true) {
+                stored.replace(&worker, &key, &registers).await?;
+            }
+            changes
+        }
+    };
+    for _ in changes.iter().filter(|is_changed| **is_changed).skip(told) {
+        worker.tell_of(None, "pfadd", &key);
+    }
+    Ok(changes.into_iter().map(Value::number).collect())
+}
+
+/// Returns for each call whether it has changed the counter; none if the write is to be a plain one.
+async fn add_on_primary(
+    program: LaterProgram,
+    key: &Bytes,
+    calls: &[Vec<Bytes>],
+) -> Result<Option<Vec<bool>>, Failure> {
+    let command = |name| vec![Bytes::from_static(name), key.clone()];
+    let add = [command(b"PFADD"), calls.concat()].concat();
+    if calls.len() == 1 {
+        let replies = program.run(vec![add]).await?;
+        return Ok(replies.map(|replies| vec![replies == [Value::Integer(1)]]));
+    }
+    // The value before the write tells the reply to each call.
+    let Some(replies) = program.run(vec![command(b"GET"), add]).await? else {
+        return Ok(None);
+    };
+    let before = replies.into_iter().find_map(|reply| match reply {
+        Value::Bulk(before) => Some(before),
+        _ => None,
+    });
+    Ok(Some(added(before.as_slice(), calls)?.1))
+}
+
+/// The registers of a key with these values after some calls, and whether each call has changed them.
+fn added(values: &[Bytes], calls: &[Vec<Bytes>]) -> Result<(Registers, Vec<bool>), Failure> {
+    let (mut registers, mut is_new) = (registers_of(values)?, values.is_empty());
+    let mut changes = Vec::with_capacity(calls.len());
+    for elements in calls {
         let mut is_changed = std::mem::take(&mut is_new);
         for element in elements {
             is_changed |= registers.add(element);
         }
-        changes += usize::from(is_changed);
-        replies.push(Value::number(is_changed));
+        changes.push(is_changed);
     }
-    if changes > 0 {
-        stored.replace(&worker, &key, &registers).await?;
-    }
-    for _ in 0..changes {
-        worker.tell_of(None, "pfadd", &key);
-    }
-    Ok(replies)
+    Ok((registers, changes))
 }
 
 fn count(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
@@ -106,7 +151,7 @@ fn merge(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     context.begin(|worker| async move {
         let others = merged(&worker, &sources).await?;
         let stored = StoredSketch::read(&worker, &key).await?;
-        let mut registers = stored.registers()?;
+        let mut registers = registers_of(&stored.values)?;
         if registers.merge(&others) || stored.values.is_empty() {
             stored.replace(&worker, &key, &registers).await?;
             worker.tell_of(None, "pfadd", &key);
@@ -121,7 +166,9 @@ async fn merged(worker: &Worker, keys: &[Bytes]) -> Result<Registers, Failure> {
     let mut pace = Pace::begin();
     for key in keys {
         pace.step().await;
-        all.merge(&StoredSketch::read(worker, key).await?.registers()?);
+        all.merge(&registers_of(
+            &StoredSketch::read(worker, key).await?.values,
+        )?);
     }
     Ok(all)
 }
@@ -153,17 +200,6 @@ impl StoredSketch {
         })
     }
 
-    /// The registers of all values together.
-    fn registers(&self) -> Result<Registers, Failure> {
-        let decode = |value: &Bytes| Registers::decode(value).ok_or_else(|| refusal(value));
-        let mut each = self.values.iter().map(decode);
-        let mut all = each.next().transpose()?.unwrap_or_default();
-        for other in each {
-            all.merge(&other?);
-        }
-        Ok(all)
-    }
-
     async fn replace(self, worker: &Worker, key: &Bytes, with: &Registers) -> Result<(), Failure> {
         let write = Request::Replace {
             key: key.clone(),
@@ -175,6 +211,17 @@ impl StoredSketch {
 
         Ok(())
     }
+}
+
+/// The registers of all values together.
+fn registers_of(values: &[Bytes]) -> Result<Registers, Failure> {
+    let decode = |value: &Bytes| Registers::decode(value).ok_or_else(|| refusal(value));
+    let mut each = values.iter().map(decode);
+    let mut all = each.next().transpose()?.unwrap_or_default();
+    for other in each {
+        all.merge(&other?);
+    }
+    Ok(all)
 }
 
 /// The error for a value that cannot be decoded. As in Redis, a header of the sparse encoding makes

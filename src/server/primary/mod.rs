@@ -13,3 +13,5 @@ pub(super) mod outbox;
 pub(super) mod pipeline;
 pub(super) mod program;
 pub(super) mod turn;
+
+pub use program::LaterProgram;

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::codec;
 use netdb_node::TurnLimits;
-use netdb_node::request::{Reply, Request, RequestError};
-use netdb_resp::Protocol;
+use netdb_node::request::{Consistency, Reply, Request, RequestError};
+use netdb_resp::{Protocol, Value};
+use netdb_runtime::{CausalSession, Handle};
 use serde::{Deserialize, Serialize};
 
 use crate::access::turn_refusals::AclRefusal;
 use crate::answer::Answer;
-use crate::connection::client_memory::SHORT_REPLY_BYTES;
+use crate::connection::client_memory::{AnswerAccount, SHORT_REPLY_BYTES};
 use crate::failure::Failure;
 use crate::pubsub::script_trace::{ScriptTrace, TraceOptions};
 use crate::pubsub::tracked::{ClientCache, Tracked};
 use crate::spec::{Args, Context, Spec};
-use crate::state::ServerState;
+use crate::state::{ClientRecord, ServerState};
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -56,15 +57,19 @@ impl TurnAnswer {
         shared: &ServerState,
         cache: Option<&ClientCache>,
     ) -> Result<Answer, Failure> {
-        Answer::received(match self {
-            Self::Replies(mut replies, traces) => {
+        Answer::received(self.into_replies(shared, cache).pop().unwrap_or_default())
+    }
+
+    fn into_replies(self, shared: &ServerState, cache: Option<&ClientCache>) -> Vec<Bytes> {
+        match self {
+            Self::Replies(replies, traces) => {
                 for trace in traces {
                     trace.deliver(shared, cache);
                 }
-                replies.pop().unwrap_or_default()
+                replies
             }
-            Self::Aborted(reply) => reply,
-        })
+            Self::Aborted(reply) => vec![reply],
+        }
     }
 }
 
@@ -102,16 +107,50 @@ impl TurnProgram {
         keys: Vec<Bytes>,
         at_once: bool,
     ) -> impl Future<Output = Result<TurnAnswer, RequestError>> + use<> {
-        let (node, consistency) = (context.node.clone(), context.consistency());
-        let session = Arc::clone(&context.session.causal_session);
-        let limits = TurnLimits::of(context.shared.client_memory.bytes_max());
-        let (shared, client) = (
-            Arc::clone(context.shared),
-            Arc::clone(&context.session.record),
-        );
-        let user = self.user.clone().unwrap_or_default();
-        let answers = context.session.answers.clone();
-        let request = codec::encode(self).map(|program| Request::Run {
+        ProgramClient::of(context).run(self, keys, at_once)
+    }
+}
+
+/// What the sending of a program needs of its client's connection.
+struct ProgramClient {
+    node: Handle,
+    consistency: Consistency,
+    session: Arc<CausalSession>,
+    shared: Arc<ServerState>,
+    client: Arc<ClientRecord>,
+    answers: AnswerAccount,
+}
+
+impl ProgramClient {
+    fn of(context: &Context<'_>) -> Self {
+        Self {
+            node: context.node.clone(),
+            consistency: context.consistency(),
+            session: Arc::clone(&context.session.causal_session),
+            shared: Arc::clone(context.shared),
+            client: Arc::clone(&context.session.record),
+            answers: context.session.answers.clone(),
+        }
+    }
+
+    /// See [`TurnProgram::run`].
+    fn run(
+        self,
+        program: &TurnProgram,
+        keys: Vec<Bytes>,
+        at_once: bool,
+    ) -> impl Future<Output = Result<TurnAnswer, RequestError>> + use<> {
+        let Self {
+            node,
+            consistency,
+            session,
+            shared,
+            client,
+            answers,
+        } = self;
+        let limits = TurnLimits::of(shared.client_memory.bytes_max());
+        let user = program.user.clone().unwrap_or_default();
+        let request = codec::encode(program).map(|program| Request::Run {
             keys,
             program: program.into(),
         });
@@ -150,6 +189,50 @@ impl TurnProgram {
                 _ => Err(unreadable("another kind of reply")),
             }
         }
+    }
+}
+
+/// Lets a command that has begun on its client's node go on as a program on its key. The command needs the
+/// primary only if its first read shows that it has to write.
+pub struct LaterProgram {
+    client: ProgramClient,
+    program: TurnProgram,
+    stored_key: Bytes,
+    cache: Option<ClientCache>,
+}
+
+impl LaterProgram {
+    /// None in a script or transaction, which is atomic already.
+    pub fn of(context: &Context<'_>, key: &Bytes) -> Option<Self> {
+        let is_atomic = context.node.is_in_turn() || context.session.transaction.is_running();
+        (!is_atomic).then(|| Self {
+            client: ProgramClient::of(context),
+            // The rights were checked for the client's command, and need not include those of the program.
+            program: TurnProgram {
+                user: None,
+                ..TurnProgram::of(context, Vec::new(), false)
+            },
+            stored_key: context.stored_key(key.clone()),
+            cache: context.session.filled_cache().cloned(),
+        })
+    }
+
+    /// Runs commands as one, and returns their replies. Returns none, and has changed nothing, where the
+    /// command is to make [plain writes](crate::spec::CommandFlags::RATHER_AS_ONE).
+    pub async fn run(mut self, commands: Vec<Vec<Bytes>>) -> Result<Option<Vec<Value>>, Failure> {
+        let (keys, level) = (vec![self.stored_key], self.client.consistency.write);
+        if !self.client.node.requests().can_decide(&keys, level) {
+            return Ok(None);
+        }
+        let shared = Arc::clone(&self.client.shared);
+        self.program.commands = commands;
+        let replies = match self.client.run(&self.program, keys, false).await {
+            Err(error) if may_work_in_steps(&error) => return Ok(None),
+            answer => answer?.into_replies(&shared, self.cache.as_ref()),
+        };
+        let decoded = |reply| Answer::received(reply)?.into_value(Protocol::Resp3);
+        let values: Result<_, _> = replies.into_iter().map(decoded).collect();
+        values.map(Some)
     }
 }
 

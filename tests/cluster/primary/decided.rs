@@ -197,6 +197,25 @@ fn a_member_that_all_move_at_once_arrives_in_one_set() {
     }
 }
 
+/// Such additions were once concurrent values of the key, of which `EXPIRE` kept one.
+#[test]
+fn an_expiry_keeps_what_all_nodes_have_added_to_a_hyperloglog() {
+    let cluster = settled_cluster(3, 3);
+    race(&cluster, |connection, me, round| {
+        let add = |n| ["PFADD", &format!("seen{round}"), &format!("{me}:{n}")].map(String::from);
+        let replies = connection.call_all(&[0, 1, 1, 2].map(|n| add(n).to_vec()));
+        assert_eq!(replies, Ok([1, 1, 0, 1].map(Value::Integer).to_vec()));
+    });
+    let mut connection = cluster.nodes[0].connect();
+    for key in (0..rounds()).map(|round| format!("seen{round}")) {
+        assert_eq!(
+            connection.call(&["EXPIRE", &key, "600"]),
+            Ok(Value::Integer(1))
+        );
+        assert_eq!(connection.call(&["PFCOUNT", &key]), Ok(Value::Integer(9)));
+    }
+}
+
 #[test]
 fn of_what_changes_on_all_nodes_at_once_nothing_is_lost() {
     let cluster = settled_cluster(3, 3);
