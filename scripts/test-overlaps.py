@@ -44,7 +44,7 @@ TYPES = {
         "HSET K a 10", "HSET K c V", "HSET K a V b V", "HSET K b V a V", "EVAL TOUCH 1 K V", "HSETNX K c V", "HDEL K a", "HDEL K a b", "HDEL K c",
         "HINCRBY K a 5", "HINCRBY K c 5", "HEXPIRE K 3000 FIELDS 1 a", "HGETDEL K FIELDS 1 a"]),
     "sorted set": ("ZADD K 1 a 2 b", [
-        "ZADD K 5 a", "ZADD K 0 c", "ZADD K 7 a 8 c", "ZADD K NX 3 c", "ZADD K XX CH 4 a", "ZADD K GT CH 6 a",
+        "ZADD K 5 a", "ZADD K 0 c", "ZADD K 7 a 8 c", "ZADD K NX 3 c", "ZADD K CH 4 a", "ZADD K XX CH 4 a", "ZADD K GT CH 6 a",
         "ZINCRBY K 10 a", "ZREM K a", "ZREM K c", "ZPOPMIN K", "ZREMRANGEBYSCORE K 0 1", "ZREMRANGEBYRANK K 0 -1"]),
     "list": ("RPUSH K a b", [
         "RPUSH K V", "LPUSH K V", "RPUSHX K V", "LPOP K", "RPOP K 2", "LSET K 0 V", "LREM K 0 a", "LTRIM K 0 0",

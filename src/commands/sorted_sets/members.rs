@@ -9,7 +9,7 @@ use netdb_node::request::{CollectionRead, OrderedWrite, Reply, ScoreCondition, S
 use netdb_resp::Value;
 use netdb_server::data_types::shown_score;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Pipelining, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Pipelining, PlainWrite, Spec};
 
 use crate::elements::arguments::double;
 use crate::elements::ordered::in_parts;
@@ -161,8 +161,16 @@ fn zadd_pipelining(args: &Args) -> Pipelining {
         Ok((options, _)) if options.increases || options.only != ScoreCondition::default() => {
             short_if_undivided(args)
         }
-        Ok(_) => Pipelining::PLAIN,
+        Ok((options, _)) => plain_scores(args, options.counts_changed),
         Err(_) => Pipelining::Waits,
+    }
+}
+
+/// The pipelining of a write of scores that has no condition.
+pub(super) fn plain_scores(args: &Args, counts_changed: bool) -> Pipelining {
+    match short_if_undivided(args) {
+        Pipelining::Short if counts_changed => Pipelining::Plain(PlainWrite::Comparing),
+        _ => Pipelining::PLAIN,
     }
 }
 

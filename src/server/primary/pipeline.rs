@@ -187,7 +187,7 @@ fn is_decision(
         };
         context.contents(partition, &key).is_some_and(is_due)
     } else {
-        follows
+        follows || write == PlainWrite::Comparing
     };
     is_due && requests.can_decide(&[key], level)
 }

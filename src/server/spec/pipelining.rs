@@ -54,6 +54,8 @@ pub enum PlainWrite {
     Push,
     /// A change of the expiry. For a key with a value it is always a decision.
     Expiry,
+    /// A write whose reply compares the old values with the new ones. It is always a decision.
+    Comparing,
     /// Any other write.
     Other,
 }

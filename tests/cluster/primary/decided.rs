@@ -197,6 +197,36 @@ fn a_member_that_all_move_at_once_arrives_in_one_set() {
     }
 }
 
+#[test]
+fn of_equal_changes_on_all_nodes_at_once_one_counts() {
+    let cluster = settled_cluster(3, 3);
+    for change in [
+        &["PFADD", "sketch", "b"][..],
+        &["ZADD", "scores", "CH", "2", "a"],
+        &["MOVE", "hash", "1"],
+    ] {
+        let key = |round| format!("{}{round}", change[1]);
+        let mut connection = cluster.nodes[0].connect();
+        for key in (0..rounds()).map(key) {
+            let first = match change[0] {
+                "PFADD" => vec!["PFADD", &key, "a"],
+                "ZADD" => vec!["ZADD", &key, "1", "a"],
+                _ => vec!["HSET", &key, "a", "1"],
+            };
+            assert_eq!(connection.call(&first), Ok(Value::Integer(1)));
+        }
+        let replies = race(&cluster, |connection, _, round| {
+            let key = key(round);
+            let command = [&[change[0], &key], &change[2..]].concat();
+            connection.call(&command).unwrap()
+        });
+        for replies in replies {
+            let counted = replies.iter().filter(|reply| **reply == Value::Integer(1));
+            assert_eq!(counted.count(), 1, "{change:?}: {replies:?}");
+        }
+    }
+}
+
 /// Such additions were once concurrent values of the key, of which `EXPIRE` kept one.
 #[test]
 fn an_expiry_keeps_what_all_nodes_have_added_to_a_hyperloglog() {

@@ -15,7 +15,7 @@ use crate::options::{NX_OR_XX, OptionReader, meaning};
 use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{ADD, CommandResult, KEY, MEMBER, READ, UPDATE};
-use crate::sorted_sets::members::{give_scores, sorted_set};
+use crate::sorted_sets::members::{give_scores, plain_scores, sorted_set};
 
 /// The defaults of commands on places.
 pub(super) const BASE: Spec = Spec::family("geo").keys(Keys::FIRST).since("3.2.0");
@@ -34,6 +34,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
         ])
         .summary("Adds places to a sorted set, or moves them.")
         .access(&[UPDATE])
+        .pipelined(|args| plain_scores(args, (2..5).any(|at| args.is(at, "ch"))))
         .run_in_batch(geoadd),
     BASE.command("geodist", READ)
         .args(&[KEY, MEMBER, Arg::new("other", "string"), UNIT.optional()])
