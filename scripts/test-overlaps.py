@@ -29,7 +29,9 @@ from harness.processes import new_folder, run_main, wait_until
 from harness.resp import Client, Refused, encoded
 
 # K is the key, L is a second key with the same tag, and V is a value that differs between the two commands.
-OF_ANY_TYPE = ["DEL K", "DEL K L", "SET K V", "EXPIRE K 5000", "EXPIRE K 4000 NX", "EXPIRE K 0", "PERSIST K", "RENAME K L", "COPY K L REPLACE"]
+OF_ANY_TYPE = [
+    "DEL K", "DEL K L K", "SET K V", "EXPIRE K 2000", "EXPIRE K 4000 NX", "EXPIRE K 0", "PERSIST K", "RENAME K L", "COPY K L REPLACE",
+    "MOVE K 1"]
 
 # What the key has at first, and the commands.
 TYPES = {

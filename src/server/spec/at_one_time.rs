@@ -85,11 +85,13 @@ impl BatchContext<'_, '_> {
         join: fn(Vec<Reply>) -> Value,
     ) -> Result<Outcome, Failure> {
         let delete = |key| Request::Delete { key, context: None };
-        self.write_together(
-            args.take_from(1).into_iter().map(delete),
-            args.all().first(),
-            join,
-        )
+        let mut keys = args.take_from(1);
+        // The referee could count each deletion of a key that is named twice.
+        if (2..=ELEMENTS_MAX).contains(&keys.len()) {
+            let mut named = BTreeSet::new();
+            keys.retain(|key| named.insert(key.clone()));
+        }
+        self.write_together(keys.into_iter().map(delete), args.all().first(), join)
     }
 
     /// Writes several keys without reading them, and converts the replies with `join`. The writes form a
