@@ -79,22 +79,20 @@ async fn add_each(
     {
         return Ok(vec![Value::Integer(0); calls.len()]);
     }
+    let (registers, changes) = added(&stored.values, &calls)?;
+    if !changes.contains(&true) {
+        return Ok(vec![Value::Integer(0); calls.len()]);
+    }
     let decided = match program {
         Some(program) => add_on_primary(program, &key, &calls).await?,
         None => None,
     };
+    if decided.is_none() {
+        stored.replace(&worker, &key, &registers).await?;
+    }
     // The primary publishes the event of its one write.
     let told = usize::from(decided.is_some());
-    let changes = match decided {
-        Some(changes) => changes,
-        None => {
-            let (registers, changes) = added(&stored.values, &calls)?;
-            if changes.contains(&true) {
-                stored.replace(&worker, &key, &registers).await?;
-            }
-            changes
-        }
-    };
+    let changes = decided.unwrap_or(changes);
     for _ in changes.iter().filter(|is_changed| **is_changed).skip(told) {
         worker.tell_of(None, "pfadd", &key);
     }
