@@ -497,7 +497,9 @@ impl Overlap {
         let is_claimed = versions.claims().next().is_some();
         for (dot, version) in versions.iter().filter(|_| !is_claimed) {
             if view.may_be_group(dot.actor.node) {
-                self.deletes_other_rows |= !self.losers.contains(dot);
+                // The writer may have applied the decision that removes this version before the primary has.
+                let is_known = self.losers.contains(dot) || self.push.context.contains(dot);
+                self.deletes_other_rows |= !is_known;
                 self.delete(dot, version);
             }
         }
@@ -603,30 +605,61 @@ mod tests {
         assert_eq!([1, 2].map(is_new_after), [true, false]);
     }
 
-    /// A delta can bring one of the writes before its push, so each push meets the other's version.
-    #[test]
-    fn two_writes_beside_a_decision_do_not_remove_each_other() {
+    fn view_of_three() -> View {
         let (mut roster, members) = (Roster::default(), [1, 2, 3].map(NodeId));
         for id in members {
             roster.join(id, 1, Profile::new(id, "node")).unwrap();
             roster.advance(id, Phase::Active).unwrap();
         }
         let placement = Placement::of(&roster, Keyspace::by_hash(1, 0), 3);
-        let view = View::of(members[0], &roster, placement.into(), None, [].into());
-        let write = |node: u64| {
-            let actor = ActorId {
-                node: NodeId(node),
-                incarnation: 0,
-            };
-            let version = Version {
-                hlc: Hlc::at(node),
-                expire_at_ms: None,
-                value: node.to_string().into(),
-                part: None,
-                added: None,
-            };
-            (Dot { actor, n: 1 }, version)
+        View::of(members[0], &roster, placement.into(), None, [].into())
+    }
+
+    /// The first write of a node. The dots of a node that is no member are those of decisions.
+    fn write(node: u64) -> (Dot, Version) {
+        let actor = ActorId {
+            node: NodeId(node),
+            incarnation: 0,
         };
+        let version = Version {
+            hlc: Hlc::at(node),
+            expire_at_ms: None,
+            value: node.to_string().into(),
+            part: None,
+            added: None,
+        };
+        (Dot { actor, n: 1 }, version)
+    }
+
+    /// The copy of the primary still has an element of a decision, which a pending decision removes.
+    #[test]
+    fn a_deletion_of_a_missing_key_counts_no_element_that_its_writer_has_seen() {
+        let ((dot, _), (decided, element)) = (write(2), write(9));
+        let count_after = |seen| {
+            let push = Push {
+                partition: PartitionId(0),
+                dot,
+                key: "key".into(),
+                versions: Versions::new(),
+                context: VersionVector::from_iter([(dot.actor, 1), (decided.actor, seen)]),
+            };
+            let writer = WaitingWriter {
+                node: dot.actor.node,
+                id: 1,
+                durability: Durability::default(),
+            };
+            let mut overlap = Overlap::new(push.into(), Review::DeletionEnd, writer);
+            let row = Versions::from_iter([(decided, element.clone())]);
+            overlap.meet_element(&view_of_three(), &row);
+            overlap.count()
+        };
+        assert_eq!([0, 1].map(count_after), [Some(1), None]);
+    }
+
+    /// A delta can bring one of the writes before its push, so each push meets the other's version.
+    #[test]
+    fn two_writes_beside_a_decision_do_not_remove_each_other() {
+        let view = view_of_three();
         let [earlier, later, decided] = [2, 3, 9].map(write);
         let row = Versions::from_iter([earlier.clone(), later.clone(), decided.clone()]);
         let losers_of = |(dot, version): &(Dot, Version)| {
