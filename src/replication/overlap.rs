@@ -455,7 +455,7 @@ impl Overlap {
         let push = Arc::clone(&self.push);
         let key = shared_key_of(&push.key);
         let versions = copy.versions(&push.key)?;
-        // Whoever has replaced the write has seen it, and is ordered after it.
+        // A write that has replaced this expiry time had seen it, and so is the later one.
         let Some(own) = versions.get(push.dot) else {
             return Ok(());
         };

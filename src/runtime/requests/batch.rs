@@ -507,8 +507,9 @@ impl<'a> RequestBatch<'a> {
         }))
     }
 
-    /// Whether a decision is expected to delete elements, which may take steps. No later command then
-    /// follows it. A plain write must not fail for having become a decision, so there a doubt is enough.
+    /// Whether a decision is expected to delete elements. That may take several steps, so later commands
+    /// must wait. If this node cannot tell what the key holds, the answer is yes only for a plain write,
+    /// which must not fail for having become a decision.
     fn will_clear(&mut self, request: &Request) -> bool {
         let Some(key) = request.key().filter(|_| request.clears()) else {
             return false;

@@ -43,8 +43,8 @@ const PLAIN_IN_A_ROW_MAX: usize = 16;
 /// Most bytes of a plain write that becomes a decision. A longer one takes more time than a round trip.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
 
-/// No plain write follows decisions with more bytes than this, nor a program. These may have made the key
-/// too large to be replaced in one step, or may need steps themselves.
+/// A plain write waits if the pending decisions have more bytes than this, or include a program. Such
+/// decisions may make its key too large to be replaced in one step, or may need several steps themselves.
 const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
 
 /// Most elements of a key whose new expiry time is a decision. If that time has passed when the primary

@@ -202,7 +202,8 @@ pub struct LaterProgram {
 }
 
 impl LaterProgram {
-    /// None in a script or transaction, which is atomic already.
+    /// None in a script or transaction. Either the primary is running that already, or the primary could
+    /// not run it.
     pub fn of(context: &Context<'_>, key: &Bytes) -> Option<Self> {
         let is_atomic = context.node.is_in_turn() || context.session.transaction.is_running();
         (!is_atomic).then(|| Self {

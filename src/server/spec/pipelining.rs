@@ -70,7 +70,7 @@ impl Spec {
     pub(crate) fn is_program_in(&self, context: &Context<'_>, args: &Args) -> bool {
         let can_be_one = || {
             let keys = stored_keys(context, self, args);
-            // One plain write is atomic by itself.
+            // An `MSET` of one key is a single write, and so is atomic without the primary.
             (keys.len() > 1 || !self.is(CommandFlags::WRITES_ARGUMENTS))
                 && (context.node.requests()).can_decide(&keys, context.consistency().write)
         };

@@ -285,9 +285,9 @@ fn deleted_rows_that_wait_for_a_lost_push_are_not_swept() {
     );
 }
 
-/// One report has both pops. The first claim once stayed, and its member came back when that was overdue.
+/// One report names both claims. A claim that stayed would bring the member back when it is overdue.
 #[test]
-fn a_member_that_was_popped_twice_is_delivered_twice() {
+fn a_report_settles_both_claims_of_a_member_that_was_popped_twice() {
     let (mut set, mut claims) = (Holder::new(SortedSet, 1), Vec::new());
     for ticket in [1, 2].map(ticket) {
         set.increase("a", 1.0).unwrap();
