@@ -1,7 +1,7 @@
 //! The options of commands: how they are read, and those that several commands share.
 
 use bytes::Bytes;
-use netdb_node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_node::change::{Change, Deadline, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_resp::parse_i64;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args};
@@ -135,7 +135,7 @@ impl Unit {
         at: usize,
         now_ms: u64,
         command: &str,
-    ) -> Result<u64, Failure> {
+    ) -> Result<Deadline, Failure> {
         let ms = args.integer(at)?.checked_mul(self.ms);
         let begin_ms = if self.from_now {
             i64::try_from(now_ms).ok()
@@ -148,7 +148,12 @@ impl Unit {
             .and_then(|(ms, begin)| ms.checked_add(begin));
         let time_ms = time_ms.ok_or_else(|| invalid_time(command))?;
         // A time before the epoch has passed just like the epoch itself.
-        Ok(u64::try_from(time_ms).unwrap_or(0))
+        let time_ms = u64::try_from(time_ms).unwrap_or(0);
+        Ok(if self.from_now {
+            Deadline::after(time_ms.saturating_sub(now_ms), now_ms)
+        } else {
+            Deadline::at(time_ms, now_ms)
+        })
     }
 
     /// The expiry time in the `at`-th argument, which must be a positive number.
@@ -158,7 +163,7 @@ impl Unit {
         at: usize,
         now_ms: u64,
         command: &str,
-    ) -> Result<u64, Failure> {
+    ) -> Result<Deadline, Failure> {
         if args.integer(at)? <= 0 {
             return Err(invalid_time(command));
         }
@@ -247,7 +252,7 @@ impl SetOptions {
             return Err(Failure::SYNTAX);
         }
         if let Some((unit, at)) = time {
-            ends = SetExpiry::At(unit.time(args, at, now_ms, command)?);
+            ends = unit.time(args, at, now_ms, command)?.into();
         }
         Ok(Self {
             ends,
@@ -271,8 +276,8 @@ pub(crate) fn expiry_change(args: &mut Args, now_ms: u64) -> Result<Option<Chang
         }
     }
     if let Some((unit, at)) = time {
-        let (at_ms, only_if) = (unit.time(args, at, now_ms, "getex")?, ExpiryCondition::Any);
-        change = Some(Change::end(at_ms, only_if, now_ms));
+        let deadline = unit.time(args, at, now_ms, "getex")?;
+        change = Some(Change::end(deadline, ExpiryCondition::Any));
     }
     Ok(change)
 }

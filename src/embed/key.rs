@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::object::Decimal;
-use netdb_node::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_node::change::{Change, Changed, Deadline, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_node::request::{Reply, Request};
 
 use super::{Consistency, Handle, RequestError, copied, failure};
@@ -135,7 +135,7 @@ impl Key<'_> {
         value: impl AsRef<[u8]>,
         lifetime: Duration,
     ) -> Result<(), RequestError> {
-        let expiry = SetExpiry::At(self.end_ms(lifetime));
+        let expiry = self.deadline(lifetime).into();
         self.change(set(value, expiry, OnlyIf::Always, false))
             .await?;
         Ok(())
@@ -162,7 +162,7 @@ impl Key<'_> {
         value: impl AsRef<[u8]>,
         lifetime: Option<Duration>,
     ) -> Result<bool, RequestError> {
-        let expiry = lifetime.map_or(SetExpiry::Never, |time| SetExpiry::At(self.end_ms(time)));
+        let expiry = lifetime.map_or(SetExpiry::Never, |time| self.deadline(time).into());
         let changed = self.change(set(value, expiry, OnlyIf::Absent, false));
         Ok(changed.await?.done)
     }
@@ -210,11 +210,7 @@ impl Key<'_> {
 
     /// Lets the key expire after `lifetime`. Returns whether the key exists.
     pub async fn expire(&self, lifetime: Duration) -> Result<bool, RequestError> {
-        let change = Change::end(
-            self.end_ms(lifetime),
-            ExpiryCondition::Any,
-            self.node.wall_ms(),
-        );
+        let change = Change::end(self.deadline(lifetime), ExpiryCondition::Any);
         Ok(self.change(change).await?.done)
     }
 
@@ -305,9 +301,9 @@ impl Key<'_> {
         }
     }
 
-    fn end_ms(&self, lifetime: Duration) -> u64 {
+    fn deadline(&self, lifetime: Duration) -> Deadline {
         let ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-        self.node.wall_ms().saturating_add(ms)
+        Deadline::after(ms, self.node.wall_ms())
     }
 }
 

@@ -12,7 +12,7 @@ use netdb_core::object::{BitStep, Decimal, Version};
 use netdb_replication::{RequestError, RowLimits};
 use netdb_store::Write;
 
-pub use netdb_replication::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+pub use netdb_replication::{Change, Changed, Deadline, ExpiryCondition, OnlyIf, SetExpiry};
 
 /// The outcome of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,6 +86,12 @@ pub(crate) fn decide(
     let ends_at = current.as_ref().and_then(|version| version.expire_at_ms);
     let before = current.map(|version| version.value);
     let old = before.as_deref().unwrap_or_default();
+    let end_if = |before, at_ms, only_if| match before {
+        Some(value) if end_may_change(only_if, ends_at, Some(at_ms)) => {
+            Decision::end(value, Some(at_ms), wall_ms)
+        }
+        before => Decision::nothing(before),
+    };
     Ok(match change {
         Change::Set {
             value,
@@ -96,12 +102,7 @@ pub(crate) fn decide(
             if let (OnlyIf::Absent, Some(_)) | (OnlyIf::Present, None) = (only_if, &before) {
                 return Ok(Decision::nothing(before));
             }
-            let ends_at = match ends {
-                SetExpiry::Never => None,
-                SetExpiry::Kept => ends_at,
-                SetExpiry::At(at_ms) => Some(at_ms),
-            };
-            Decision::put(before, value, ends_at, wall_ms)
+            Decision::put(before, value, ends.time_ms(ends_at, wall_ms), wall_ms)
         }
         Change::Append { tail } => {
             let value = overwritten(old, old.len(), &tail, limits)?;
@@ -135,12 +136,8 @@ pub(crate) fn decide(
         }
         Change::Take if before.is_none() => Decision::nothing(None),
         Change::Take => Decision::delete(before),
-        Change::End { at_ms, only_if } => match before {
-            Some(value) if end_may_change(only_if, ends_at, Some(at_ms)) => {
-                Decision::end(value, Some(at_ms), wall_ms)
-            }
-            before => Decision::nothing(before),
-        },
+        Change::End { at_ms, only_if } => end_if(before, at_ms, only_if),
+        Change::EndAfter { lifetime, only_if } => end_if(before, lifetime.end_ms(wall_ms), only_if),
         Change::Persist => match before {
             Some(value) if ends_at.is_some() => Decision::end(value, None, wall_ms),
             before => Decision::nothing(before),

@@ -55,14 +55,22 @@ pub enum Change {
     /// Read and write integers within the value, one after the other. Zeros extend the value to the
     /// last field that a step may write. The expiry time stays. Done only if the value changes.
     Bits(Vec<BitStep>),
+    /// Let the key expire when a time has passed since this change.
+    EndAfter {
+        /// How long the key stays.
+        lifetime: Lifetime,
+        /// A further condition; the key must exist in any case.
+        only_if: ExpiryCondition,
+    },
 }
 
 impl Change {
-    /// Sets the expiry time of a key. A time that has passed at `now_ms` deletes the key, also on a primary
-    /// whose clock is behind.
-    pub fn end(at_ms: u64, only_if: ExpiryCondition, now_ms: u64) -> Self {
-        let at_ms = if at_ms <= now_ms { 0 } else { at_ms };
-        Self::End { at_ms, only_if }
+    /// Sets the expiry time of a key.
+    pub fn end(deadline: Deadline, only_if: ExpiryCondition) -> Self {
+        match deadline {
+            Deadline::At(at_ms) => Self::End { at_ms, only_if },
+            Deadline::After(lifetime) => Self::EndAfter { lifetime, only_if },
+        }
     }
 
     /// Whether the change may add data to the store.
@@ -73,7 +81,7 @@ impl Change {
             | Self::Overwrite { .. }
             | Self::Add { .. }
             | Self::Bits(_) => true,
-            Self::Take | Self::End { .. } | Self::Persist => false,
+            Self::Take | Self::End { .. } | Self::EndAfter { .. } | Self::Persist => false,
         }
     }
 
@@ -88,7 +96,9 @@ impl Change {
                 ..
             } => *is_swap || *only_if != OnlyIf::Always || *ends == SetExpiry::Kept,
             Self::Append { .. } | Self::Overwrite { .. } | Self::Take | Self::Bits(_) => true,
-            Self::End { only_if, .. } => *only_if != ExpiryCondition::Any,
+            Self::End { only_if, .. } | Self::EndAfter { only_if, .. } => {
+                *only_if != ExpiryCondition::Any
+            }
             Self::Add { .. } | Self::Persist => false,
         }
     }
@@ -100,7 +110,11 @@ impl Change {
             Self::Append { tail } => tail.len(),
             Self::Overwrite { bytes, .. } => bytes.len(),
             Self::Bits(steps) => size_of_val(steps.as_slice()),
-            Self::Add { .. } | Self::Take | Self::End { .. } | Self::Persist => 0,
+            Self::Add { .. }
+            | Self::Take
+            | Self::End { .. }
+            | Self::EndAfter { .. }
+            | Self::Persist => 0,
         }
     }
 }
@@ -114,6 +128,89 @@ pub enum SetExpiry {
     Kept,
     /// At this time, in milliseconds since the Unix epoch. A time in the past leaves no value.
     At(u64),
+    /// When this time has passed since the write.
+    After(Lifetime),
+}
+
+impl SetExpiry {
+    /// The expiry time of a value that is written at `wall_ms` over one with the expiry time `old_ms`.
+    pub fn time_ms(self, old_ms: Option<u64>, wall_ms: u64) -> Option<u64> {
+        match self {
+            Self::Never => None,
+            Self::Kept => old_ms,
+            Self::At(at_ms) => Some(at_ms),
+            Self::After(lifetime) => Some(lifetime.end_ms(wall_ms)),
+        }
+    }
+}
+
+impl From<Deadline> for SetExpiry {
+    fn from(deadline: Deadline) -> Self {
+        match deadline {
+            Deadline::At(at_ms) => Self::At(at_ms),
+            Deadline::After(lifetime) => Self::After(lifetime),
+        }
+    }
+}
+
+/// An expiry as a client has given it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deadline {
+    /// In milliseconds since the Unix epoch.
+    At(u64),
+    /// Relative to the write.
+    After(Lifetime),
+}
+
+impl Deadline {
+    /// A time that has passed on every node, even on a primary whose clock is behind.
+    pub const PASSED: Self = Self::At(0);
+
+    /// The Unix time `at_ms`, for a client that asks at `now_ms`.
+    pub fn at(at_ms: u64, now_ms: u64) -> Self {
+        if at_ms <= now_ms {
+            Self::PASSED
+        } else {
+            Self::At(at_ms)
+        }
+    }
+
+    /// So many milliseconds after the write, for a client that asks at `now_ms`.
+    pub fn after(ms: u64, now_ms: u64) -> Self {
+        match ms {
+            0 => Self::PASSED,
+            _ => Self::After(Lifetime {
+                ms,
+                asked_ms: now_ms,
+            }),
+        }
+    }
+
+    /// The expiry time if the write runs at `wall_ms`.
+    pub fn time_ms(self, wall_ms: u64) -> u64 {
+        match self {
+            Self::At(at_ms) => at_ms,
+            Self::After(lifetime) => lifetime.end_ms(wall_ms),
+        }
+    }
+}
+
+/// A time to live, which begins when its write runs. If the time counted from the request, a lock that has
+/// waited for an election would be expired when it is granted, and every waiting client would get it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lifetime {
+    ms: u64,
+    /// The time of the request. The node that runs the write may have read its clock before that, and
+    /// the holder of a lock relies on the whole lifetime since its call.
+    asked_ms: u64,
+}
+
+impl Lifetime {
+    /// The expiry time of a write that runs at `wall_ms`. It fits the integer of a reply.
+    pub fn end_ms(self, wall_ms: u64) -> u64 {
+        let begin_ms = wall_ms.max(self.asked_ms);
+        begin_ms.saturating_add(self.ms).min(i64::MAX as u64)
+    }
 }
 
 /// The condition for a new value.

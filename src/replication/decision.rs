@@ -69,7 +69,7 @@ impl Request {
         matches!(
             self,
             Self::Update {
-                change: Change::End { .. } | Change::Persist,
+                change: Change::End { .. } | Change::EndAfter { .. } | Change::Persist,
                 ..
             }
         )

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_core::clock::Dot;
 use serde::{Deserialize, Serialize};
 
-use crate::change::{ExpiryCondition, OnlyIf, SetExpiry};
+use crate::change::{ExpiryCondition, Lifetime, OnlyIf, SetExpiry};
 use crate::lengths::total_len;
 
 /// A change of at most [`NAMED_MAX`](super::NAMED_MAX) fields of a hash, one after the other.
@@ -29,6 +29,17 @@ pub enum FieldWrite {
         /// Whether the reply must contain the values of the fields.
         reads: bool,
     },
+    /// Let those fields that exist expire when a time has passed since this write.
+    EndAfter {
+        /// The fields.
+        fields: Vec<Bytes>,
+        /// How long the fields stay.
+        lifetime: Lifetime,
+        /// What must hold for a field to get a time.
+        only_if: ExpiryCondition,
+        /// Whether the reply must contain the values of the fields.
+        reads: bool,
+    },
 }
 
 impl FieldWrite {
@@ -41,7 +52,7 @@ impl FieldWrite {
                 *only_if != OnlyIf::Always
                     || fields.iter().any(|(.., ends)| *ends == SetExpiry::Kept)
             }
-            Self::End { .. } => true,
+            Self::End { .. } | Self::EndAfter { .. } => true,
         }
     }
 
@@ -49,7 +60,7 @@ impl FieldWrite {
     pub fn names(&self) -> impl Iterator<Item = &Bytes> {
         let (set, ended) = match self {
             Self::Set { fields, .. } => (&fields[..], &[][..]),
-            Self::End { fields, .. } => (&[][..], &fields[..]),
+            Self::End { fields, .. } | Self::EndAfter { fields, .. } => (&[][..], &fields[..]),
         };
         set.iter().map(|(name, ..)| name).chain(ended)
     }
@@ -61,7 +72,7 @@ impl FieldWrite {
                 .iter()
                 .map(|(name, value, _)| name.len() + value.len())
                 .sum(),
-            Self::End { fields, .. } => total_len(fields),
+            Self::End { fields, .. } | Self::EndAfter { fields, .. } => total_len(fields),
         }
     }
 }

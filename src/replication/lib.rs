@@ -48,7 +48,7 @@ mod write_wait;
 mod wait_queue;
 mod waits;
 
-pub use change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
+pub use change::{Change, Changed, Deadline, ExpiryCondition, Lifetime, OnlyIf, SetExpiry};
 pub use decision::{CLAIM_OVERDUE_AFTER, PrimaryMessage, TURN_MAX};
 pub use elements::{
     CLEARED_MAX, CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KeySummary,

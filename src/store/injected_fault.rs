@@ -238,4 +238,6 @@ pub enum InjectedFault {
     MergeExpiries,
     /// N122: the referee removes a new value together with all other versions of its row (R57).
     RemoveLastValue,
+    /// N123: the lifetime of a value begins when its client asks (R89).
+    BeginLifetimeAtRequest,
 }

@@ -204,6 +204,21 @@ fn a_thawed_primary_must_not_answer_without_a_commit() {
 }
 
 #[test]
+fn a_lock_must_not_use_up_its_time_while_it_waits_for_an_election() {
+    let profiles = with(InjectedFault::BeginLifetimeAtRequest, quiet());
+    notices("decisions_are_linearizable", profiles, |world| {
+        let [node, other, _] = world.cast();
+        let length = Duration::from_millis(FAILOVER_MS);
+        world.step(Fault::Pause { node, length });
+        for token in 1..=10 {
+            let step = Step::AcquireFor { token, ms: 500 };
+            world.call(other, Exactly(Object::ExpiringLock, step), 1)?;
+        }
+        world.pass(GIVEN_UP_MS)
+    });
+}
+
+#[test]
 fn a_stale_decision_must_not_undo_acknowledged_ones() {
     let profiles = with(InjectedFault::ApplyBeforeCommit, quiet());
     notices_any(&TORN_TRANSFER, profiles, |world| {

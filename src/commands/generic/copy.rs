@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
-use netdb_node::change::{Change, ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_node::change::{Change, Deadline, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
@@ -42,12 +42,12 @@ pub(super) async fn put_value(
     worker: &Worker,
     key: Bytes,
     value: Bytes,
-    ends_at_ms: Option<u64>,
+    deadline: Option<Deadline>,
     only_if: OnlyIf,
 ) -> Result<bool, Failure> {
     let change = setting(
         value,
-        ends_at_ms.map_or(SetExpiry::Never, SetExpiry::At),
+        deadline.map_or(SetExpiry::Never, SetExpiry::from),
         only_if,
     );
     let changed = worker.run_part(Request::Update { key, change }).await?;
@@ -104,12 +104,12 @@ impl<'a> Placing<'a> {
     }
 
     /// Ends the replacement, and sets the expiry of the elements.
-    pub(super) async fn finish(self, ends_at_ms: Option<u64>) -> Result<(), Failure> {
-        let Some(at_ms) = ends_at_ms else {
+    pub(super) async fn finish(self, deadline: Option<Deadline>) -> Result<(), Failure> {
+        let Some(deadline) = deadline else {
             return Ok(());
         };
         let only_if = ExpiryCondition::Any;
-        let (key, change) = (self.collection.key, Change::End { at_ms, only_if });
+        let (key, change) = (self.collection.key, Change::end(deadline, only_if));
         self.worker
             .run_part(Request::Update { key, change })
             .await?;

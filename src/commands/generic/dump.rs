@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Score, element_row_bytes};
-use netdb_node::change::OnlyIf;
+use netdb_node::change::{Deadline, OnlyIf};
 use netdb_node::is_stream_element;
 use netdb_node::request::{ELEMENTS_MAX, Reply, Request, RowLimits};
 use netdb_resp::rdb::RdbPayload;
@@ -179,13 +179,12 @@ fn begin_restore(
     is_absolute: bool,
 ) -> CommandResult {
     let ttl = u64::try_from(args.integer(2)?).map_err(|_| "ERR Invalid TTL value, must be >= 0")?;
-    let ends_at_ms = if ttl == 0 {
-        None
-    } else if is_absolute {
-        Some(ttl)
+    let deadline_of = if is_absolute {
+        Deadline::at
     } else {
-        Some(context.node.wall_ms().saturating_add(ttl))
+        Deadline::after
     };
+    let deadline = (ttl > 0).then(|| deadline_of(ttl, context.node.wall_ms()));
     let (worker, key, bytes) = (context.worker(), args.take(1), args.take(3));
     let payload = match RdbPayload::open(&bytes) {
         Some(foreign) => aside(bytes.len() > QUICK_BYTES_MAX, || {
@@ -201,7 +200,7 @@ fn begin_restore(
         if payload.kind.is_some() {
             check_absent(&worker, &key, only_if).await?;
         }
-        if ends_at_ms.is_some_and(|at_ms| at_ms <= worker.node().wall_ms()) {
+        if deadline == Some(Deadline::PASSED) {
             if only_if == OnlyIf::Always {
                 delete(&worker, key).await?;
             }
@@ -209,7 +208,7 @@ fn begin_restore(
         }
         let Some(kind) = payload.kind else {
             let value = payload.value();
-            if !put_value(&worker, key.clone(), value, ends_at_ms, only_if).await? {
+            if !put_value(&worker, key.clone(), value, deadline, only_if).await? {
                 return Err(busy_key());
             }
             worker.tell("restore", &key);
@@ -235,7 +234,7 @@ fn begin_restore(
                 placing.put(some).await?
             }
         }
-        placing.finish(ends_at_ms).await?;
+        placing.finish(deadline).await?;
         worker.tell("restore", &key);
         Ok(Value::ok())
     }))

@@ -126,7 +126,7 @@ fn end(
 ) -> CommandResult {
     let only_if = condition(args)?;
     let now_ms = context.release().node.wall_ms();
-    let change = Change::end(unit.any_time(args, 2, now_ms, command)?, only_if, now_ms);
+    let change = Change::end(unit.any_time(args, 2, now_ms, command)?, only_if);
     Ok(is_done(context.update(args.take(1), change)))
 }
 
@@ -137,12 +137,13 @@ fn when(
     args: &mut Args,
     shape: fn(u64, u64) -> u64,
 ) -> CommandResult {
-    let now_ms = context.release().node.wall_ms();
+    // The clock is read with the reply, because a request that waits may find a lifetime that began later.
+    let node = context.release().node.clone();
     context.shaped(Request::Describe { key: args.take(1) }, move |reply| {
         let Reply::Held(Some(held)) = reply else {
             return Value::Integer(-2);
         };
-        let shaped = held.ends_at_ms.map(|at_ms| shape(at_ms, now_ms));
+        let shaped = held.ends_at_ms.map(|at_ms| shape(at_ms, node.wall_ms()));
         shaped.map_or(Value::Integer(-1), Value::number)
     })
 }

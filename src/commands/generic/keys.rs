@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
-use netdb_node::change::OnlyIf;
+use netdb_node::change::{Deadline, OnlyIf};
 use netdb_node::request::{ELEMENTS_MAX, Reply, Request};
 use netdb_resp::Value;
 use netdb_server::data_types::DataType;
@@ -124,7 +124,15 @@ async fn carry(
     {
         let (value, ends_at_ms) = (version.value, version.expire_at_ms);
         return Ok(
-            if put_value(writer, to.clone(), value, ends_at_ms, only_if).await? {
+            if put_value(
+                writer,
+                to.clone(),
+                value,
+                ends_at_ms.map(Deadline::At),
+                only_if,
+            )
+            .await?
+            {
                 Carried::Value(Arc::new(object.context))
             } else {
                 Carried::Refused
@@ -157,7 +165,7 @@ async fn carry(
             placing.put(page).await?
         }
     }
-    placing.finish(held.ends_at_ms).await?;
+    placing.finish(held.ends_at_ms.map(Deadline::At)).await?;
     Ok(Carried::Elements(source, copied))
 }
 

@@ -97,10 +97,8 @@ impl Dump {
 
     /// Adds a field with its expiry to a payload from `of_timed`.
     pub(super) fn put_timed(&mut self, field: &[u8], value: &[u8], ends: SetExpiry) {
-        let at_ms = match ends {
-            SetExpiry::At(at_ms) => at_ms,
-            SetExpiry::Never | SetExpiry::Kept => 0,
-        };
+        // A lifetime was checked at its request, and begins a little later.
+        let at_ms = ends.time_ms(None, 0).unwrap_or(0).min(FIELD_END_MS_MAX);
         self.put_element(field, &[&at_ms.to_le_bytes(), value].concat());
     }
 

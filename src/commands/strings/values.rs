@@ -249,8 +249,8 @@ fn set_with_end(
     unit: Unit,
     command: &str,
 ) -> CommandResult {
-    let at_ms = unit.time(args, 2, context.wall_ms(), command)?;
+    let deadline = unit.time(args, 2, context.wall_ms(), command)?;
     let key = args.take(1);
-    let change = setting(args.take(3), SetExpiry::At(at_ms), OnlyIf::Always);
+    let change = setting(args.take(3), deadline.into(), OnlyIf::Always);
     update(context, key, change, |_| Value::ok())
 }

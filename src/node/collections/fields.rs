@@ -11,8 +11,8 @@ use super::read::check_values;
 use super::state::CollectionState;
 use crate::change::end_may_change;
 use netdb_replication::{
-    ExpiryCondition, FieldFate, FieldResult, FieldWrite, OnlyIf, Reply, RequestError, SetExpiry,
-    check_elements,
+    ExpiryCondition, FieldFate, FieldResult, FieldWrite, Lifetime, OnlyIf, Reply, RequestError,
+    SetExpiry, check_elements,
 };
 
 impl CollectionState<'_> {
@@ -29,6 +29,12 @@ impl CollectionState<'_> {
                 only_if,
                 reads,
             } => self.end_fields(&fields, at_ms, only_if, reads)?,
+            FieldWrite::EndAfter {
+                fields,
+                lifetime,
+                only_if,
+                reads,
+            } => self.end_fields(&fields, Some(self.end_of(lifetime)), only_if, reads)?,
         };
         if writes.values().any(|write| *write != Write::Delete) {
             self.begin(&mut writes)?;
@@ -37,6 +43,14 @@ impl CollectionState<'_> {
             result.is_emptied = self.finish(&mut writes, removed)? || self.count == 0;
         }
         Ok((writes, Reply::Fields(result)))
+    }
+
+    /// The end of a lifetime that begins now. It is later than the write's own timestamp, which may be
+    /// ahead of the clock.
+    fn end_of(&self, lifetime: Lifetime) -> u64 {
+        lifetime
+            .end_ms(self.expiry.fields_at_ms)
+            .max(self.now_ms + 1)
     }
 
     fn has_passed(&self, at_ms: Option<u64>) -> bool {
@@ -56,9 +70,8 @@ impl CollectionState<'_> {
                 return Ok((Writes::new(), result));
             }
             let expire_at_ms = match ends {
-                SetExpiry::Never => None,
-                SetExpiry::Kept => before.as_ref().and_then(|before| before.expire_at_ms),
-                SetExpiry::At(at_ms) => Some(at_ms),
+                SetExpiry::After(lifetime) => Some(self.end_of(lifetime)),
+                _ => ends.time_ms(before.as_ref().and_then(|of| of.expire_at_ms), self.now_ms),
             };
             if self.has_passed(expire_at_ms) {
                 writes.extend(before.map(|_| (row, Write::Delete)));

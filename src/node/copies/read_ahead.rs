@@ -228,7 +228,9 @@ fn positions_read_by(request: &Request) -> Option<(i64, i64)> {
                 (signed(field.first_byte()), signed(field.reach()))
             }
             Change::Set { .. } | Change::Take => (0, -1),
-            Change::Add { .. } | Change::End { .. } | Change::Persist => return None,
+            Change::Add { .. } | Change::End { .. } | Change::EndAfter { .. } | Change::Persist => {
+                return None;
+            }
         },
         Request::Length { .. } => return None,
         Request::Put { .. } | Request::Delete { .. } => (0, -1),

@@ -4,8 +4,9 @@ use bytes::Bytes;
 use netdb_core::object::{Namespace, borrowed_value_row};
 use netdb_replication::{
     CLEARED_MAX, Change, Changed, ExpiryCondition, NamespaceRequest, OnlyIf, Reply, RequestError,
+    SetExpiry,
 };
-use netdb_store::{KnownRow, Write, whole_version};
+use netdb_store::{InjectedFault, KnownRow, Write, whole_version};
 
 use super::Executor;
 use super::keys::scan;
@@ -24,6 +25,11 @@ impl Executor<'_> {
         mut change: Change,
     ) -> Outcome {
         let (partition, wall_ms) = (&*self.copy, task.call.now().wall_ms);
+        if let Change::Set { ends, .. } = &mut change
+            && partition.breaks(InjectedFault::BeginLifetimeAtRequest)
+        {
+            *ends = ends.time_ms(None, 0).map_or(*ends, SetExpiry::At);
+        }
         let limits = self.policy.limits;
         let name = borrowed_value_row(&key);
         let row = partition.read_row(&name)?;
@@ -32,6 +38,13 @@ impl Executor<'_> {
         let Decision { write, changed } = if has_elements {
             match &mut change {
                 &mut Change::End { at_ms, only_if } => {
+                    return self.end_elements(task, &key, Some(at_ms), only_if);
+                }
+                &mut Change::EndAfter { lifetime, only_if } => {
+                    // Only elements with earlier timestamps expire, and their writer's clock may be ahead.
+                    let at_ms = lifetime
+                        .end_ms(wall_ms)
+                        .max(partition.judged_at(wall_ms) + 1);
                     return self.end_elements(task, &key, Some(at_ms), only_if);
                 }
                 Change::Persist => {

@@ -6,7 +6,7 @@ use netdb_core::object::{Decimal, VALUE_BYTES_MAX, Version};
 use netdb_store::Write;
 use proptest::prelude::*;
 
-use crate::change::{self, Change, Decision, ExpiryCondition, OnlyIf, SetExpiry};
+use crate::change::{self, Change, Deadline, Decision, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::request::{RequestError, RowLimits};
 
 const NOW_MS: u64 = 1_000;
@@ -54,6 +54,7 @@ impl Model {
                         SetExpiry::Never => None,
                         SetExpiry::Kept => ends_at,
                         SetExpiry::At(at_ms) => Some(*at_ms),
+                        SetExpiry::After(lifetime) => Some(lifetime.end_ms(now_ms)),
                     };
                     self.0 = Some((value.to_vec(), ends_at));
                 }
@@ -100,6 +101,10 @@ impl Model {
                 }
                 done
             }
+            &Change::EndAfter { lifetime, only_if } => {
+                let at_ms = lifetime.end_ms(now_ms);
+                return self.apply(&Change::End { at_ms, only_if }, now_ms);
+            }
             Change::Persist => {
                 let ends_at = self.0.as_mut().map(|(_, ends_at)| ends_at);
                 ends_at.and_then(Option::take).is_some()
@@ -135,11 +140,18 @@ fn time() -> impl Strategy<Value = u64> {
     prop_oneof![0..40_u64, Just(u64::MAX - 1)]
 }
 
+fn deadline() -> impl Strategy<Value = Deadline> {
+    prop_oneof![
+        time().prop_map(Deadline::At),
+        time().prop_map(|ms| Deadline::after(ms, 0))
+    ]
+}
+
 fn change() -> impl Strategy<Value = Change> {
     let ends = prop_oneof![
         Just(SetExpiry::Never),
         Just(SetExpiry::Kept),
-        time().prop_map(SetExpiry::At)
+        deadline().prop_map(SetExpiry::from)
     ];
     let only_if = prop_oneof![
         Just(OnlyIf::Always),
@@ -168,7 +180,7 @@ fn change() -> impl Strategy<Value = Change> {
             whole: true,
         }),
         Just(Change::Take),
-        (time(), ends_if).prop_map(|(at_ms, only_if)| Change::End { at_ms, only_if }),
+        (deadline(), ends_if).prop_map(|(deadline, only_if)| Change::end(deadline, only_if)),
         Just(Change::Persist),
     ]
 }
@@ -330,4 +342,11 @@ fn a_time_that_has_come_leaves_no_value() {
     let decision = decide(set, None, NOW_MS).unwrap();
     assert_eq!(decision.write, None);
     assert!(decision.changed.done);
+}
+
+#[test]
+fn a_lifetime_begins_with_its_write_and_never_before_its_request() {
+    let deadline = Deadline::after(50, NOW_MS);
+    let ends = [NOW_MS - 7, NOW_MS, NOW_MS + 900].map(|now_ms| deadline.time_ms(now_ms));
+    assert_eq!(ends, [NOW_MS + 50, NOW_MS + 50, NOW_MS + 950]);
 }

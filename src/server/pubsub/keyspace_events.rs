@@ -172,7 +172,7 @@ impl Events {
         let (key, what) = match request {
             Request::Put { key, .. } => (key, EventKind::String("set")),
             Request::Delete { key, .. } => (key, EventKind::Generic("del")),
-            Request::Update { key, change } => (key, EventKind::of(change, node.wall_ms())),
+            Request::Update { key, change } => (key, EventKind::of(change)),
             Request::Alter {
                 key,
                 alter: CollectionWrite::Fields(write),
@@ -276,11 +276,13 @@ enum EventKind {
 impl EventKind {
     fn of_fields(write: &FieldWrite) -> Self {
         let of_time = match write {
-            FieldWrite::Set { fields, .. } => {
-                matches!(fields.first(), Some((.., SetExpiry::At(_)))).then_some("hexpire")
-            }
+            FieldWrite::Set { fields, .. } => matches!(
+                fields.first(),
+                Some((.., SetExpiry::At(_) | SetExpiry::After(_)))
+            )
+            .then_some("hexpire"),
             FieldWrite::End { at_ms: None, .. } => Some("hpersist"),
-            FieldWrite::End { .. } => Some("hexpire"),
+            FieldWrite::End { .. } | FieldWrite::EndAfter { .. } => Some("hexpire"),
         };
         let has_values = matches!(write, FieldWrite::Set { .. });
         Self::Fields {
@@ -288,14 +290,15 @@ impl EventKind {
             of_time,
         }
     }
-    fn of(change: &Change, wall_ms: u64) -> Self {
+
+    fn of(change: &Change) -> Self {
         match change {
             Change::Set {
-                ends: SetExpiry::At(at_ms),
+                ends: SetExpiry::At(0),
                 ..
-            } if *at_ms <= wall_ms => Self::SetTooLate,
+            } => Self::SetTooLate,
             Change::Set {
-                ends: SetExpiry::At(_),
+                ends: SetExpiry::At(_) | SetExpiry::After(_),
                 ..
             } => Self::SetWithEnd,
             Change::Set { .. } => Self::String("set"),
@@ -305,8 +308,8 @@ impl EventKind {
             Change::Add { whole: true, .. } => Self::String("incrby"),
             Change::Add { whole: false, .. } => Self::String("incrbyfloat"),
             Change::Take => Self::Generic("del"),
-            Change::End { at_ms, .. } if *at_ms <= wall_ms => Self::Generic("del"),
-            Change::End { .. } => Self::Generic("expire"),
+            Change::End { at_ms: 0, .. } => Self::Generic("del"),
+            Change::End { .. } | Change::EndAfter { .. } => Self::Generic("expire"),
             Change::Persist => Self::Generic("persist"),
         }
     }

@@ -4,7 +4,7 @@
 //! release that nobody has asked for, with an unknown outcome, which starts at the earliest such time.
 //! All bounds are widened by the difference of the nodes' clocks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::models::{self, Register, after};
 use super::{Decision, Step};
@@ -12,6 +12,7 @@ use crate::checker::linear::{Call, Outcome};
 
 pub(super) fn judge(calls: &[&Decision], skew_us: u64) -> Result<(), String> {
     let mut all = models::numbered(calls)?;
+    check_succession(&all, skew_us)?;
     let sightings = sightings(&all);
     let mut expiries = Vec::new();
     for call in &mut all {
@@ -37,6 +38,37 @@ pub(super) fn judge(calls: &[&Decision], skew_us: u64) -> Result<(), String> {
     }
     all.extend(expiries);
     models::search::<Register>(&all)
+}
+
+/// Holders that never release the lock have it one after the other. So the times of all holders but
+/// the last must fit between the first start and the last end of their calls.
+fn check_succession(calls: &[Call<Step, i64>], skew_us: u64) -> Result<(), String> {
+    let steps = BTreeSet::from_iter(calls.iter().map(|call| call.operation));
+    let mut holders = Vec::new();
+    for call in calls {
+        if let (Step::AcquireFor { token, ms }, Some((0, end_us))) =
+            (call.operation, call.answered())
+            && !steps.contains(&Step::Release(token))
+        {
+            holders.push((end_us, call.start_us, (ms * 1_000).saturating_sub(skew_us)));
+        }
+    }
+    holders.sort_unstable();
+    for (_, from_us, _) in &holders {
+        let (mut sum_us, mut longest_us) = (0, 0);
+        for (end_us, _, lives_us) in holders
+            .iter()
+            .filter(|(_, start_us, _)| start_us >= from_us)
+        {
+            (sum_us, longest_us) = (sum_us + lives_us, longest_us.max(*lives_us));
+            if sum_us - longest_us > end_us - from_us {
+                return Err(format!(
+                    "the lock was given for {sum_us} us within {from_us}..{end_us} us"
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The answered calls that have acquired or found a token.

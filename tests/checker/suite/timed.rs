@@ -142,6 +142,15 @@ fn a_lock_has_no_second_holder_within_its_time() {
 }
 
 #[test]
+fn clients_that_have_waited_together_hold_a_lock_one_after_the_other() {
+    let all_end_at = |end_ms| {
+        let call = |token| (AcquireFor { token, ms: 100 }, Some(0), 1_000, end_ms);
+        may_follow(Some(0), &[2, 3, 4].map(call))
+    };
+    assert_eq!([1_179, 1_180].map(all_end_at), [false, true]);
+}
+
+#[test]
 fn a_lock_is_free_after_its_time() {
     assert!(may_follow(Some(0), &[acquires(1, 130)]));
     assert!(!may_follow(Some(0), &[acquires(1, 131)]));

@@ -184,6 +184,48 @@ fn requests_that_wait_on_the_primary_outlast_a_short_pause() {
     assert_eq!(numbers, [1, 2, 3]);
 }
 
+/// A lifetime once counted from the request. A short one was then over before its write had run: each
+/// waiting client got the lock, and keys vanished without the event `expired`.
+#[test]
+fn a_lifetime_begins_when_its_write_runs() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let [primary, asked] = [0, 1].map(|at| &cluster.nodes[at]);
+    for line in ["MSET a 1 b 1", "SADD set m", "HSET hash f 1 g 1"] {
+        call(asked, line);
+    }
+    let time_of = |line: &str| match call(primary, line) {
+        Value::Array(times) => text(&times[0]).parse::<u64>().unwrap(),
+        time => text(&time).parse().unwrap(),
+    };
+    call(primary, "SET before 1 NX EX 900");
+    let script = send(primary, &["EVAL", SLOW, "1", "n"], "1");
+    let cases = [
+        ("SET lock 1 NX EX 900", "PEXPIRETIME lock"),
+        ("EXPIRE a 900", "PEXPIRETIME a"),
+        ("GETEX b EX 900", "PEXPIRETIME b"),
+        ("EXPIRE set 900 NX", "PEXPIRETIME set"),
+        (
+            "HEXPIRE hash 900 FIELDS 1 f",
+            "HPEXPIRETIME hash FIELDS 1 f",
+        ),
+        (
+            "HSETEX hash FXX EX 900 FIELDS 1 g 2",
+            "HPEXPIRETIME hash FIELDS 1 g",
+        ),
+    ];
+    thread::scope(|scope| {
+        for (write, _) in cases {
+            let mut connection = asked.connect();
+            scope.spawn(move || connection.call(&Vec::from_iter(write.split(' '))).unwrap());
+        }
+    });
+    script.join().unwrap().unwrap();
+    let after_script_ms = time_of("PEXPIRETIME before") + 1_400;
+    for (write, read) in cases {
+        assert!(time_of(read) >= after_script_ms, "{write}");
+    }
+}
+
 /// The pop waits behind a script, and its node stands still until another worker has the item.
 #[test]
 fn an_item_that_has_gone_back_is_not_handed_over_by_its_first_node() {

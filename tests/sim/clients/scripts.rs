@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use netdb_core::machine::Now;
 use netdb_core::object::CollectionKind;
-use netdb_node::change::{Change, OnlyIf, SetExpiry};
+use netdb_node::change::{Change, Deadline, OnlyIf, SetExpiry};
 use netdb_node::replication::{
     CollectionRead, CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side,
 };
@@ -55,9 +55,11 @@ impl Keys {
             Step::Add => self.add(VALUE, 1),
             Step::Write(value) => set(value, OnlyIf::Always, SetExpiry::Never),
             Step::Acquire(token) => set(token, OnlyIf::Absent, SetExpiry::Never),
-            Step::AcquireFor { token, ms } => {
-                set(token, OnlyIf::Absent, SetExpiry::At(now.wall_ms + ms))
-            }
+            Step::AcquireFor { token, ms } => set(
+                token,
+                OnlyIf::Absent,
+                Deadline::after(ms, now.wall_ms).into(),
+            ),
             Step::Set(value) => self.put(VALUE, value),
             Step::Delete => self.delete(VALUE),
             Step::PushJob(job) => self.push(WAITING, Side::First, -job),

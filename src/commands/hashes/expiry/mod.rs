@@ -4,12 +4,13 @@
 //! them differently from command to command.
 
 use bytes::Bytes;
-use netdb_node::change::{ExpiryCondition, OnlyIf, SetExpiry};
+use netdb_node::change::{Deadline, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_node::request::{
     CollectionRead, CollectionWrite, ELEMENTS_MAX, FieldFate, FieldLife, FieldResult, FieldWrite,
     KEYS_BYTES_MAX, Reply,
 };
 use netdb_resp::{Value, pairs};
+use netdb_runtime::Handle;
 use netdb_server::failure::{Failure, quoted};
 use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
 
@@ -61,19 +62,19 @@ pub(super) const COMMANDS: &[Spec] = &[
     ASKING
         .command("hexpiretime", READ_FAST)
         .summary("Returns when fields expire, as a Unix time in seconds.")
-        .run_in_batch(|context, args| when(context, args, 0, 1_000)),
+        .run_in_batch(|context, args| when(context, args, |_| 0, 1_000)),
     ASKING
         .command("hpexpiretime", READ_FAST)
         .summary("Returns when fields expire, as a Unix time in milliseconds.")
-        .run_in_batch(|context, args| when(context, args, 0, 1)),
+        .run_in_batch(|context, args| when(context, args, |_| 0, 1)),
     ASKING
         .command("httl", READ_FAST)
         .summary("Returns the seconds until fields expire.")
-        .run_in_batch(|context, args| when(context, args, context.wall_ms(), 1_000)),
+        .run_in_batch(|context, args| when(context, args, Handle::wall_ms, 1_000)),
     ASKING
         .command("hpttl", READ_FAST)
         .summary("Returns the milliseconds until fields expire.")
-        .run_in_batch(|context, args| when(context, args, context.wall_ms(), 1)),
+        .run_in_batch(|context, args| when(context, args, Handle::wall_ms, 1)),
     RETIMING
         .command("hpersist", WRITE_FAST)
         .args(&[KEY, FIELDS])
@@ -90,7 +91,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .atomic_if(is_long)
         .run_in_batch(|context, args| {
             let fields = only_fields(args)?;
-            Retiming::reading(Some(0)).run(context, args.take(1), fields)
+            Retiming::reading(Some(Deadline::PASSED)).run(context, args.take(1), fields)
         }),
     BASE.command("hgetex", WRITE_FAST)
         .several_reads_if(|args| names_many(args) && only_reads(args))
@@ -133,27 +134,27 @@ fn result_of(reply: Reply) -> FieldResult {
     }
 }
 
-/// A [`FieldWrite::End`] for any number of fields.
+/// A change of the expiry of any number of fields.
 #[derive(Clone, Copy)]
 struct Retiming {
-    at_ms: Option<u64>,
+    deadline: Option<Deadline>,
     only_if: ExpiryCondition,
     reads: bool,
 }
 
 impl Retiming {
-    fn to(at_ms: Option<u64>) -> Self {
+    fn to(deadline: Option<Deadline>) -> Self {
         Self {
-            at_ms,
+            deadline,
             only_if: ExpiryCondition::Any,
             reads: false,
         }
     }
 
-    fn reading(at_ms: Option<u64>) -> Self {
+    fn reading(deadline: Option<Deadline>) -> Self {
         Self {
             reads: true,
-            ..Self::to(at_ms)
+            ..Self::to(deadline)
         }
     }
 
@@ -161,11 +162,24 @@ impl Retiming {
         let parts = divided_write(&key, fields, Bytes::len)
             .into_iter()
             .map(move |fields| {
-                let write = FieldWrite::End {
-                    fields,
-                    at_ms: self.at_ms,
-                    only_if: self.only_if,
-                    reads: self.reads,
+                let Self {
+                    deadline,
+                    only_if,
+                    reads,
+                } = self;
+                let write = match deadline {
+                    Some(Deadline::After(lifetime)) => FieldWrite::EndAfter {
+                        fields,
+                        lifetime,
+                        only_if,
+                        reads,
+                    },
+                    _ => FieldWrite::End {
+                        fields,
+                        at_ms: deadline.map(|deadline| deadline.time_ms(0)),
+                        only_if,
+                        reads,
+                    },
                 };
                 hash(key.clone()).write(CollectionWrite::Fields(write))
             });
@@ -183,7 +197,7 @@ impl Retiming {
     fn code(self, fate: FieldFate) -> Value {
         Value::Integer(match fate {
             FieldFate::Missing => -2,
-            FieldFate::Unchanged if self.at_ms.is_none() => -1,
+            FieldFate::Unchanged if self.deadline.is_none() => -1,
             FieldFate::Unchanged => 0,
             FieldFate::Written => 1,
             FieldFate::Deleted => 2,
@@ -192,7 +206,7 @@ impl Retiming {
 }
 
 fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> CommandResult {
-    let at_ms = time(args, 2, unit, context.wall_ms())?;
+    let deadline = time(args, 2, unit, context.wall_ms())?;
     let choices = [
         ("nx", ExpiryCondition::Endless),
         ("xx", ExpiryCondition::Ending),
@@ -205,7 +219,7 @@ fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> Comman
     })?;
     let retiming = Retiming {
         only_if: only_if.unwrap_or(ExpiryCondition::Any),
-        ..Retiming::to(Some(at_ms))
+        ..Retiming::to(Some(deadline))
     };
     retiming.run(context, args.take(1), fields)
 }
@@ -214,18 +228,22 @@ fn expire(context: &BatchContext<'_, '_>, args: &mut Args, unit: Unit) -> Comman
 fn when(
     context: &BatchContext<'_, '_>,
     args: &mut Args,
-    since_ms: u64,
+    since_ms: fn(&Handle) -> u64,
     unit_ms: u64,
 ) -> CommandResult {
     let (fields, key) = (only_fields(args)?, args.take(1));
     let ask = move |elements| hash(key.clone()).read(CollectionRead::Lives(elements));
     let parts = divided_names(fields).into_iter().map(ask);
-    let shown = move |life| match life {
-        FieldLife::Missing => Value::Integer(-2),
-        FieldLife::Endless => Value::Integer(-1),
-        FieldLife::Until(at_ms) => Value::number(at_ms.saturating_sub(since_ms).div_ceil(unit_ms)),
-    };
+    let node = context.release().node.clone();
     context.joined(parts, move |replies| {
+        let since_ms = since_ms(&node);
+        let shown = |life| match life {
+            FieldLife::Missing => Value::Integer(-2),
+            FieldLife::Endless => Value::Integer(-1),
+            FieldLife::Until(at_ms) => {
+                Value::number(at_ms.saturating_sub(since_ms).div_ceil(unit_ms))
+            }
+        };
         array_of(replies.into_iter().flat_map(lives_of), shown)
     })
 }
@@ -235,7 +253,7 @@ fn hgetex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let fields = FieldSyntax::GET.read(args, |args, at| ends.read(args, at, "PERSIST", now_ms))?;
     let key = args.take(1);
     match ends {
-        TimeOption::At(at_ms) => Retiming::reading(Some(at_ms)).run(context, key, fields),
+        TimeOption::At(deadline) => Retiming::reading(Some(deadline)).run(context, key, fields),
         TimeOption::Word => Retiming::reading(None).run(context, key, fields),
         TimeOption::Absent => {
             let read = move |elements| hash(key.clone()).values(elements);
@@ -261,7 +279,7 @@ fn hsetex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let ends = match ends {
         TimeOption::Absent => SetExpiry::Never,
         TimeOption::Word => SetExpiry::Kept,
-        TimeOption::At(at_ms) => SetExpiry::At(at_ms),
+        TimeOption::At(deadline) => deadline.into(),
     };
     let fields = pairs(words).map(|(name, value)| (name, value, ends));
     let (target, mut parts) = (hash(args.take(1)), divided_fields(fields.collect()));
@@ -300,18 +318,16 @@ const QUOTED_BYTES_MAX: usize = 128;
 const NO_FIELDS: &str = "Mandatory argument FIELDS is missing or not at the right position";
 
 /// The expiry time in the `at`-th argument, which may have passed.
-fn time(args: &Args, at: usize, unit: Unit, now_ms: u64) -> Result<u64, Failure> {
+fn time(args: &Args, at: usize, unit: Unit, now_ms: u64) -> Result<Deadline, Failure> {
     if args.integer(at)? < 0 {
         bail!("ERR invalid expire time, must be >= 0");
     }
     let command = String::from_utf8_lossy(args.bytes(0)).to_lowercase();
-    match unit.any_time(args, at, now_ms, &command)? {
-        at_ms if at_ms > FIELD_END_MS_MAX => Err(invalid_time(&command)),
-        // A past time becomes 0, so that it has also passed on the primary, whose clock may be
-        // slightly behind.
-        at_ms if at_ms <= now_ms => Ok(0),
-        at_ms => Ok(at_ms),
+    let deadline = unit.any_time(args, at, now_ms, &command)?;
+    if deadline.time_ms(now_ms) > FIELD_END_MS_MAX {
+        return Err(invalid_time(&command));
     }
+    Ok(deadline)
 }
 
 /// The fields of a command without options.
@@ -401,7 +417,7 @@ enum TimeOption {
     Absent,
     /// `PERSIST` or `KEEPTTL`.
     Word,
-    At(u64),
+    At(Deadline),
 }
 
 impl TimeOption {

@@ -104,6 +104,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::SkipMissingKeys
         | InjectedFault::MergeExpiries
         | InjectedFault::RemoveLastValue
+        | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
