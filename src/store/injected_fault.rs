@@ -240,4 +240,6 @@ pub enum InjectedFault {
     RemoveLastValue,
     /// N123: the lifetime of a value begins when its client asks (R89).
     BeginLifetimeAtRequest,
+    /// N124: the removal of an expiry time that has passed counts as a `PERSIST` (R90).
+    PersistWhenSwept,
 }

@@ -36,6 +36,14 @@ pub enum Lapse {
 }
 
 impl Expiry {
+    /// The expiry that hides the elements from before a time, and no others.
+    pub fn before(gone_before_ms: u64) -> Self {
+        Self {
+            gone_before_ms,
+            ..Self::default()
+        }
+    }
+
     /// Whether an element that was written at `hlc` is gone.
     pub fn is_over(&self, hlc: Hlc) -> bool {
         hlc.wall_ms() < self.gone_before_ms
@@ -52,19 +60,23 @@ impl Expiry {
 
 impl Versions {
     /// The effect of an expiry row with these versions at `wall_ms`. Of concurrent expiry times the
-    /// latest counts; no expiry time counts as later than any.
+    /// latest counts; no expiry time counts as later than any. A version that only says that an earlier
+    /// time has passed loses to all others: its timestamp is from before that time (R90).
     pub fn expiry_at(&self, wall_ms: u64) -> Expiry {
         let mut expiry = Expiry::default();
         let mut latest: Option<Option<u64>> = None;
-        for kind in self.kinds() {
-            let VersionKind::End {
+        for (_, version) in self.iter() {
+            let Some(VersionKind::End {
                 gone_before_ms,
                 ends_at_ms,
-            } = kind
+            }) = version.part.as_deref()
             else {
                 continue;
             };
             expiry.gone_before_ms = expiry.gone_before_ms.max(*gone_before_ms);
+            if ends_at_ms.is_none() && version.hlc.wall_ms() < *gone_before_ms {
+                continue;
+            }
             latest = match (latest, ends_at_ms) {
                 (None, ends) => Some(*ends),
                 (Some(Some(one)), Some(other)) => Some(Some(one.max(*other))),

@@ -35,6 +35,14 @@ pub(crate) fn lasting(value: Bytes) -> Write {
     }
 }
 
+/// The write that takes the expiry time from a key that begins anew, and loses to a concurrent `EXPIRE`.
+pub(super) fn cleared_expiry(expiry: &Expiry) -> Write {
+    match expiry.gone_before_ms {
+        0 => Write::Delete,
+        gone_before_ms => Write::ClearExpiry { gone_before_ms },
+    }
+}
+
 /// The write of a field or a member. It has a `place` if the reply may count the element as added.
 pub(super) fn placed(value: Bytes, expire_at_ms: Option<u64>, place: Option<Place>) -> Write {
     match place {
@@ -313,7 +321,7 @@ fn ended_elements(partition: &Partition, key: &Bytes, wall_ms: u64) -> Result<Wr
     if gone == rows_of_elements(partition, key)? {
         writes.insert(end_row(key), Write::Delete);
     } else if gone == 0 {
-        writes.insert(end_row(key), Write::Expiry(expiry.ending(None)));
+        writes.insert(end_row(key), cleared_expiry(&expiry));
     }
     Ok(writes)
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Expiry, Version, element_row, end_row};
 use netdb_store::{Partition, StoreError, Write};
 
-use super::clear::{Writes, remove_some, rows_of_elements};
+use super::clear::{Writes, cleared_expiry, remove_some, rows_of_elements};
 use super::cut::endless;
 use netdb_replication::{ELEMENTS_MAX, RequestError, check_element_row};
 
@@ -66,7 +66,7 @@ impl<'a> CollectionState<'a> {
         has_rows |= self.partition.elements(self.kind, self.key)?.rows > 0;
         let usual = match self.expiry.ends_at_ms {
             _ if !has_rows => Write::Delete,
-            Some(_) => Write::Expiry(self.expiry.ending(None)),
+            Some(_) => cleared_expiry(&self.expiry),
             // The expiry has passed: it still removes older elements, and does not affect new ones.
             None => return Ok(()),
         };

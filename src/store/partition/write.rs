@@ -48,6 +48,12 @@ pub enum Write {
     },
     /// Set when the elements of a key expire; the written row stores nothing else.
     Expiry(VersionKind),
+    /// Take the expiry time from a key that begins anew. Unlike `PERSIST`, this leaves a time that a
+    /// client sets concurrently.
+    ClearExpiry {
+        /// Elements written before this time stay expired, in milliseconds since the Unix epoch.
+        gone_before_ms: u64,
+    },
     /// Set the head of a string with pages. The pages are written beside it.
     Head(PagedHead),
     /// Delete all values.
@@ -76,6 +82,14 @@ impl Write {
         match self {
             Self::Put { value, .. } | Self::Insert { value, .. } => value.len(),
             _ => 0,
+        }
+    }
+
+    /// The timestamp of a write that must [lose to concurrent ones](Versions::expiry_at).
+    fn timestamp(&self) -> Option<Hlc> {
+        match self {
+            Self::ClearExpiry { gone_before_ms } => gone_before_ms.checked_sub(1).map(Hlc::at),
+            _ => None,
         }
     }
 
@@ -245,6 +259,9 @@ impl Partition {
             }
             _ => {}
         }
+        let backdated = op
+            .timestamp()
+            .filter(|_| !self.breaks(InjectedFault::PersistWhenSwept));
         let added = self.added_before(&key, versions, &op, wall_ms);
         let Some(new) = self.amendment(versions, op, context, wall_ms)? else {
             return Ok(None);
@@ -254,7 +271,7 @@ impl Partition {
         let shared = bundle.filter(|_| !self.breaks(InjectedFault::StampEachWrite));
         shared.inspect(|shared| self.hlc.observe(*shared, wall_ms));
         let version = Version {
-            hlc: shared.unwrap_or(next),
+            hlc: backdated.or(shared).unwrap_or(next),
             expire_at_ms: new.expire_at_ms,
             value: new.value,
             part: new.part.map(Box::new),
@@ -295,15 +312,15 @@ impl Partition {
                 part: None,
             },
             Write::Expiry(part) => Amendment::of(uncovered(versions, context), part),
+            Write::ClearExpiry { gone_before_ms } => {
+                Amendment::of(Versions::new(), Expiry::before(gone_before_ms).ending(None))
+            }
             Write::Head(head) => versions.with_head(head),
             Write::Add {
                 amount,
                 gone_before_ms,
             } => {
-                let expiry = Expiry {
-                    gone_before_ms,
-                    ..Expiry::default()
-                };
+                let expiry = Expiry::before(gone_before_ms);
                 let within = (gone_before_ms > 0).then(|| versions.within(&expiry));
                 let alive = within.as_ref().unwrap_or(versions);
                 let amended = alive.adding(wall_ms, |actor| self.takes_over(actor), amount);

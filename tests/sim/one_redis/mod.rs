@@ -1,6 +1,7 @@
 //! Through any node the cluster is one Redis: seeds with pools of connections, and a story for each
 //! rule of the leases. Each story is played with its rule kept and broken, as in `canaries`.
 
+mod expiry;
 mod forwarding;
 mod overlaps;
 mod recovery;

@@ -105,6 +105,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::MergeExpiries
         | InjectedFault::RemoveLastValue
         | InjectedFault::BeginLifetimeAtRequest
+        | InjectedFault::PersistWhenSwept
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
