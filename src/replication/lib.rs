@@ -70,7 +70,7 @@ pub use message::{
 };
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
-pub use overlap::{Overlap, RepeatedWrite, Review, WaitingWriter, sets_expiry};
+pub use overlap::{Overlap, RepeatedWrite, Review, RowState, WaitingWriter, sets_expiry};
 pub use pacer::Pacer;
 pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};

@@ -5,13 +5,14 @@
 //! has left, and a plain write replaces what a decision has left in its row. The referee is the
 //! primary or, in a region without voters, the first owner in that region.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{Dot, NodeId, VersionVector};
 use netdb_core::consistency::Durability;
 use netdb_core::object::{
-    CollectionKind, Name, Version, VersionKind, Versions, key_of, shared_key_of, value_row,
+    CollectionKind, Expiry, Name, Version, VersionKind, Versions, key_of, shared_key_of, value_row,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{InjectedFault, Partition, StoreError};
@@ -88,7 +89,19 @@ pub struct Overlap {
     /// For the deletion of a collection, or a push to a list: the writes that had reached the referee
     /// before it.
     earlier: Option<VersionVector>,
+    /// The [generation](Partition::generation) of a written element. Empty if the write came after a write
+    /// of a later generation: the element has expired then, and the writer's count stands (R91).
+    generation: Range<u64>,
     writer: Option<WaitingWriter>,
+}
+
+/// What a write has left in its row.
+#[derive(Clone, Copy, Debug)]
+pub enum RowState {
+    /// No value.
+    Empty,
+    /// A value of this time, in milliseconds since the Unix epoch.
+    WrittenAt(u64),
 }
 
 /// The node that waits for the primary's confirmation of a write. That may be the primary itself.
@@ -141,6 +154,7 @@ impl Overlap {
             losers: VersionVector::new(),
             latest_ms: 0,
             earlier: None,
+            generation: 0..u64::MAX,
             writer: Some(writer),
         }
     }
@@ -157,9 +171,30 @@ impl Overlap {
         self.length.or(was_there.map(u64::from))
     }
 
-    /// Sets whether the row had a value before the write; none if the writer's own count stands.
-    pub fn set_was_there(&mut self, was_there: Option<bool>) {
-        self.was_there = was_there;
+    /// Counts the write against what the previous write has left in its row.
+    pub fn follow(&mut self, before: RowState) {
+        match before {
+            _ if self.generation.is_empty() => {}
+            RowState::WrittenAt(ms) if ms >= self.generation.end => self.expire(),
+            RowState::WrittenAt(ms) => self.was_there = Some(ms >= self.generation.start),
+            RowState::Empty => self.was_there = Some(false),
+        }
+    }
+
+    fn expire(&mut self) {
+        (self.generation, self.was_there) = (0..0, None);
+    }
+
+    /// Notes between which expiries of its key an element was written. Call this before any comparison.
+    pub fn note_generation(&mut self, copy: &Partition) {
+        if let Some(own) = self.push.versions.get(self.push.dot)
+            && !self.generation.is_empty()
+            && Name::collection_of(&self.push.key).is_some()
+            && !copy.breaks(InjectedFault::CountAcrossExpiry)
+            && let Ok(generation) = copy.generation(&key_of(&self.push.key), own.hlc.wall_ms())
+        {
+            self.generation = generation;
+        }
     }
 
     /// Notes which writes the copy has, because those that come later must outlast a deletion, and
@@ -168,6 +203,7 @@ impl Overlap {
         let is_needed =
             self.deleted_collection().is_some() || self.ends_deletion() || self.length.is_some();
         self.earlier = is_needed.then(|| copy.clock().base_vector());
+        self.note_generation(copy);
     }
 
     /// Whether the write gives a collection an expiry time.
@@ -181,11 +217,12 @@ impl Overlap {
     }
 
     /// Adds to the length of the list by how much decisions have grown it, unless they are counted already.
-    pub fn count_decided(&mut self, growths: impl Iterator<Item = (Dot, i64)>) {
+    /// Each growth has the dot and the time of its decision.
+    pub fn count_decided(&mut self, growths: impl Iterator<Item = (Dot, u64, i64)>) {
         if let Some((length, counted)) = self.length.as_mut().zip(self.earlier.as_mut()) {
             let mut sum = 0;
-            for (dot, growth) in growths {
-                if !counted.contains(dot) {
+            for (dot, at_ms, growth) in growths {
+                if !counted.contains(dot) && self.generation.contains(&at_ms) {
                     counted.add(dot);
                     sum += growth;
                 }
@@ -195,13 +232,18 @@ impl Overlap {
         }
     }
 
-    /// Whether the row has a value after the write. A rewrite leaves the row as it was, so the answer is
-    /// none unless the referee has found the row empty.
-    pub fn leaves_value(&self) -> Option<bool> {
+    /// The state of the row after the write; none if the write leaves the row as it was. A rewrite does,
+    /// unless the referee has found the row empty.
+    pub fn leaves(&self) -> Option<RowState> {
         if self.review == Review::Rewrite {
-            return (self.was_there).filter(|was_there| !was_there && !self.sets_expiry());
+            return (self.was_there == Some(false) && !self.sets_expiry())
+                .then_some(RowState::Empty);
         }
-        Some(self.push.versions.get(self.push.dot).is_some())
+        let own = self.push.versions.get(self.push.dot);
+        let state = own.map_or(RowState::Empty, |own| {
+            RowState::WrittenAt(own.hlc.wall_ms())
+        });
+        (!self.generation.is_empty()).then_some(state)
     }
 
     /// Sets the length that the referee's copy of the list had after the write.
@@ -343,6 +385,15 @@ impl Overlap {
 
     /// The row had these versions when the push came, and some of its writes overlap with the push.
     pub fn meet(&mut self, view: &View, versions: &Versions, wall_ms: u64) {
+        let is_later = |(_, of): (_, &Version)| of.hlc.wall_ms() >= self.generation.end;
+        if self.generation.is_empty() || versions.iter().any(is_later) {
+            return self.expire();
+        }
+        let unexpired = versions.within(&Expiry::before(self.generation.start));
+        self.meet_unexpired(view, &unexpired, wall_ms);
+    }
+
+    fn meet_unexpired(&mut self, view: &View, versions: &Versions, wall_ms: u64) {
         let push = Arc::clone(&self.push);
         let own = push.versions.get(push.dot);
         self.was_there = was_there(&push, versions, wall_ms);

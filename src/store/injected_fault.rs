@@ -242,4 +242,6 @@ pub enum InjectedFault {
     BeginLifetimeAtRequest,
     /// N124: the removal of an expiry time that has passed counts as a `PERSIST` (R90).
     PersistWhenSwept,
+    /// N125: the referee compares writes from before and after the expiry of their key (R91).
+    CountAcrossExpiry,
 }

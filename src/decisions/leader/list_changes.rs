@@ -17,6 +17,8 @@ struct ListChange {
     /// The last write of the decision, and the index of its entry.
     dot: Dot,
     index: u64,
+    /// The time of the decision, in milliseconds since the Unix epoch.
+    at_ms: u64,
     growth: i64,
 }
 
@@ -27,10 +29,11 @@ pub(super) struct ListChanges(VecDeque<ListChange>);
 impl ListChanges {
     /// Notes what a decision with the last write `dot` has made of a draft's lists. Its entry will get `index`.
     pub(super) fn add(&mut self, draft: &mut Partition, dot: Dot, index: u64) {
-        let change = |(key, growth)| ListChange {
+        let change = |(key, at_ms, growth)| ListChange {
             key,
             dot,
             index,
+            at_ms,
             growth,
         };
         self.0.extend(draft.take_list_growths().map(change));
@@ -51,6 +54,6 @@ impl ListChanges {
             self.0.retain(|change| change.key != key);
         }
         let changes = self.0.iter().filter(|change| change.key == key);
-        overlap.count_decided(changes.map(|change| (change.dot, change.growth)));
+        overlap.count_decided(changes.map(|change| (change.dot, change.at_ms, change.growth)));
     }
 }

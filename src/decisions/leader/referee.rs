@@ -14,7 +14,7 @@ use netdb_core::clock::Dot;
 use netdb_core::machine::Instant;
 use netdb_core::object::{Ticket, key_of, shared_key_of, value_row};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{DecisionBatch, LATE_AFTER, LoggedDecision, Overlap};
+use netdb_replication::{DecisionBatch, LATE_AFTER, LoggedDecision, Overlap, RowState};
 use netdb_store::{InjectedFault, Partition};
 
 use super::{Leadership, OpenEntry};
@@ -39,7 +39,7 @@ pub(super) struct Referee {
 
 /// What a plain write has left in its row, in the referee's order.
 struct LastWrite {
-    is_there: bool,
+    state: RowState,
     /// The last pending write of a decision to the row, which the plain write follows.
     after: Option<Dot>,
     /// The copy shows the row's state when the entry with this index is applied; none until the
@@ -66,18 +66,16 @@ impl Referee {
         let before = self.last_writes.remove(&row);
         let before = before.filter(|of| decided.is_none() || of.after == decided);
         if let Some(before) = &before {
-            overlap.set_was_there(Some(before.is_there));
+            overlap.follow(before.state);
         }
         let is_settled =
             overlap.losers().is_empty() && before.as_ref().is_none_or(|of| of.shown_at.is_some());
-        let is_there = overlap
-            .leaves_value()
-            .or(before.as_ref().map(|of| of.is_there));
-        if let Some(is_there) = is_there
+        let state = overlap.leaves().or(before.as_ref().map(|of| of.state));
+        if let Some(state) = state
             && (decided.is_some() || before.is_some() || !is_settled)
         {
             let last = LastWrite {
-                is_there,
+                state,
                 after: decided,
                 shown_at: is_settled.then_some(last_entry),
             };

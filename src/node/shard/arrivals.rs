@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Row, shared_key_of};
-use netdb_replication::{ELEMENTS_MAX, Overlap, Review, View};
+use netdb_replication::{ELEMENTS_MAX, Overlap, Review, RowState, View};
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, PushArrival};
 
@@ -14,8 +14,8 @@ use super::push_batch::ReceivedPush;
 pub(crate) struct Arrivals {
     /// The pushes that were not alone, by their index, the last one first.
     found: Vec<(usize, PushArrival)>,
-    /// For each row with overlapping writes, whether the last compared push has left a value.
-    left: BTreeMap<Bytes, bool>,
+    /// For each row with overlapping writes, what the last compared push has left.
+    left: BTreeMap<Bytes, RowState>,
     /// By the row of a deletion's last push, the concurrent elements that get no push of that deletion.
     kept: BTreeMap<Bytes, Vec<Row>>,
 }
@@ -63,21 +63,23 @@ impl Arrivals {
         }
         let push = overlap.push();
         let (before, deletes) = (self.left.get(&push.key).copied(), push.versions.is_empty());
-        match arrival {
-            PushArrival::Alone if before.is_none() => return,
-            // The row may have versions that an earlier push of the batch removes. That is harmless
-            // only for a push that removes all.
-            PushArrival::Overlapping(row) if before.is_none() || deletes => {
-                overlap.meet(view, &row.versions, wall_ms);
-            }
-            _ => {}
+        if matches!(arrival, PushArrival::Alone) && before.is_none() {
+            return;
         }
-        if before.is_some() {
-            overlap.set_was_there(before);
+        overlap.note_generation(copy);
+        // The row may have versions that an earlier push of the batch removes. That is harmless
+        // only for a push that removes all.
+        if let PushArrival::Overlapping(row) = arrival
+            && (before.is_none() || deletes)
+        {
+            overlap.meet(view, &row.versions, wall_ms);
+        }
+        if let Some(before) = before {
+            overlap.follow(before);
         }
         overlap.meet_value(|key| matches!(copy.value_of(&key, wall_ms), Ok(Some(_))));
-        if let Some(is_there) = overlap.leaves_value() {
-            self.left.insert(overlap.push().key.clone(), is_there);
+        if let Some(state) = overlap.leaves() {
+            self.left.insert(overlap.push().key.clone(), state);
         }
     }
 }

@@ -1,12 +1,14 @@
 //! The referee's count of a list, for the reply to a push (PROTOCOL 3.14).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
+use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot};
-use netdb_core::object::{CollectionKind, Name, shared_key_of};
+use netdb_core::object::{CollectionKind, Expiry, Name, shared_key_of};
 use netdb_replication::{Review, View};
-use netdb_store::Partition;
 use netdb_store::exchange::Push;
+use netdb_store::{InjectedFault, Partition};
 
 /// Counts lists in a copy that has just applied some pushes of one writer. The pushes are visited from
 /// the last to the first, and the lengths are counted back.
@@ -18,8 +20,9 @@ pub(crate) struct ListLengths<'a> {
     is_in_order: bool,
     /// Whether the copy has all acknowledged writes, so that any write that it lacks may count as a later one.
     is_current: bool,
-    /// The length of each list before the visited pushes; none if one of those is no new item.
-    lengths: BTreeMap<&'a [u8], Option<u64>>,
+    /// For each list, the generation of the last visited push and its length before the visited pushes. The
+    /// length is none if one of those pushes is no new item.
+    lengths: BTreeMap<&'a [u8], (Range<u64>, Option<u64>)>,
 }
 
 impl<'a> ListLengths<'a> {
@@ -41,16 +44,42 @@ impl<'a> ListLengths<'a> {
         }
     }
 
+    /// The generation of an item that was written at `written_ms`, and the number of its items (R91).
+    fn count(&self, row: &Bytes, written_ms: u64) -> Option<(Range<u64>, u64)> {
+        let (copy, key) = (self.copy, shared_key_of(row));
+        // Redis would refuse a push after a `SET`, so the push counts as the earlier write.
+        if copy.value_of(&key, self.wall_ms).ok()?.is_some() {
+            return None;
+        }
+        let generation = copy.generation(&key, written_ms).ok()?;
+        let since = |ms| {
+            copy.count_elements(CollectionKind::List, &key, &Expiry::before(ms))
+                .ok()
+        };
+        let has_ended = generation.end <= copy.judged_at(self.wall_ms);
+        let later = if has_ended { since(generation.end)? } else { 0 };
+        let length = since(generation.start)?.saturating_sub(later);
+        Some((generation, length))
+    }
+
     /// The length after a push, if its writer has asked for one, and the copy has all earlier writes.
     pub(crate) fn visit(&mut self, push: &'a Push, review: Review, is_new: bool) -> Option<u64> {
         let list = Name::collection_of(&push.key).filter(|of| CollectionKind::List.is_of(of))?;
-        let (copy, wall_ms) = (self.copy, self.wall_ms);
-        let length = self.lengths.entry(list).or_insert_with(|| {
-            // Redis would refuse a push after a `SET`, so the push counts as the earlier write.
-            let key = shared_key_of(&push.key);
-            let has_value = copy.value_of(&key, wall_ms).ok()?.is_some();
-            copy.list_length(&key, wall_ms).ok().filter(|_| !has_value)
-        });
+        let copy = self.copy;
+        let own = push
+            .versions
+            .get(push.dot)
+            .filter(|_| !copy.breaks(InjectedFault::CountAcrossExpiry));
+        let written_ms = own.map_or(self.wall_ms, |own| own.hlc.wall_ms());
+        let is_stale = |(generation, length): &(Range<u64>, Option<u64>)| {
+            length.is_some() && !generation.contains(&written_ms)
+        };
+        if self.lengths.get(list).is_none_or(is_stale) {
+            let (generation, length) = self.count(&push.key, written_ms).unzip();
+            self.lengths
+                .insert(list, (generation.unwrap_or_default(), length));
+        }
+        let (_, length) = self.lengths.get_mut(list)?;
         let here = length.filter(|length| is_new && !push.versions.is_empty() && *length > 0);
         *length = here.map(|length| length - 1);
         // The primary applies each decision before its reply, and the writes of other regions only merge.

@@ -1,12 +1,14 @@
 //! Stories of collections that are written just when they expire.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use netdb_node::replication::ConsistencyLevel::{One, Quorum};
 use netdb_node::replication::{Change, ExpiryCondition, Reply, Request};
 use netdb_store::InjectedFault;
 
 use crate::canaries::{FAILOVER_MS, Played, notices, quiet, with};
-use crate::clients::pool::Command::{self, Add, Expire};
+use crate::clients::pool::Command::{self, Add, Expire, Push};
 use crate::plan::Fault;
 use crate::world::World;
 
@@ -52,4 +54,34 @@ fn the_sweep_of_an_expired_key_must_not_undo_its_next_expiry() {
             )
         },
     );
+}
+
+/// The push of the earlier write reaches the node of the later write after the expiry.
+#[test]
+fn writes_on_two_sides_of_an_expiry_must_not_count_each_other() {
+    const COUNTED: &str = "a_key_is_new_after_its_expiry";
+    for (write, right) in [(Add, [0, 1]), (Push, [2, 1])] {
+        notices(
+            COUNTED,
+            with(InjectedFault::CountAcrossExpiry, quiet()),
+            |world| {
+                let [primary, early, other] = world.warm_up()?;
+                let late = if write == Add { other } else { primary };
+                world.near_expiry(early, write, 20)?;
+                world.net.late_pushes_to = Some((late, Duration::from_millis(80)));
+                let first = world.send_request(early, write.request(KEY), Quorum);
+                world.pass(40)?;
+                let second = world.send_request(late, write.request(KEY), Quorum);
+                let counts =
+                    [world.await_reply(first)?, world.await_reply(second)?].map(
+                        |reply| match reply {
+                            Reply::Altered(result) => result.count,
+                            Reply::Ordered(result) => result.length,
+                            other => panic!("{other:?}"),
+                        },
+                    );
+                world.demand(COUNTED, counts == right)
+            },
+        );
+    }
 }

@@ -1,5 +1,7 @@
 //! The elements of collections, and when they expire.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use netdb_core::clock::Hlc;
 use netdb_core::object::{
@@ -138,6 +140,17 @@ impl Partition {
         Ok(Expiry {
             fields_at_ms: wall_ms,
             ..of_key.unwrap_or_default()
+        })
+    }
+
+    /// The times between the two expiries of `key` that enclose `written_ms`. An element of that time
+    /// has shared the key only with elements of these times. Empty if the key has begun anew since.
+    pub fn generation(&self, key: &[u8], written_ms: u64) -> Result<Range<u64>, StoreError> {
+        let expiry = self.expiry(key, written_ms)?;
+        Ok(if written_ms < expiry.gone_before_ms {
+            0..0
+        } else {
+            expiry.gone_before_ms..expiry.ends_at_ms.unwrap_or(u64::MAX)
         })
     }
 

@@ -97,8 +97,8 @@ impl Partition {
         std::mem::take(&mut drafted.pushes)
     }
 
-    /// By how many items the writes since the last call have grown each list, in a draft that is ahead.
-    pub fn take_list_growths(&mut self) -> impl Iterator<Item = (Bytes, i64)> {
+    /// When and by how many items the writes since the last call have grown each list, in a draft that is ahead.
+    pub fn take_list_growths(&mut self) -> impl Iterator<Item = (Bytes, u64, i64)> {
         let lengths = (self.drafted.as_mut()).map(|of| std::mem::take(&mut of.list_lengths));
         (lengths.into_iter().flatten()).filter_map(|(key, (before, wall_ms))| {
             // Redis would refuse a push to a key of another type, so a push counts as earlier than such a write.
@@ -107,7 +107,7 @@ impl Partition {
                 return None;
             }
             let after = self.list_length(&key, wall_ms).ok()?;
-            Some((key, after.checked_signed_diff(before)?))
+            Some((key, wall_ms, after.checked_signed_diff(before)?))
         })
     }
 

@@ -106,6 +106,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RemoveLastValue
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
+        | InjectedFault::CountAcrossExpiry
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
