@@ -45,7 +45,7 @@ impl CollectionStats {
     pub(super) const ENTRY_BYTES: usize = 16;
 
     /// What one row adds to the statistics of its collection. `hash` is the hash of the row's name.
-    fn of(hash: u64, name: &[u8], row: Option<&Row>) -> Self {
+    pub(super) fn of(hash: u64, name: &[u8], row: Option<&Row>) -> Self {
         let Some(row) = row.filter(|row| !row.versions.is_empty()) else {
             return Self::default();
         };

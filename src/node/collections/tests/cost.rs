@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 
 use super::streams::keeping;
 use super::*;
-use netdb_replication::GroupWrite;
+use crate::collections::write::ended;
+use netdb_replication::{ExpiryCondition, GroupWrite, PutMode};
 
 /// Enough for trees of four levels. `NETDB_ORDERED_SIZE` asks for another size.
 fn size() -> u64 {
@@ -290,4 +291,58 @@ fn a_replica_takes_the_writes_of_a_large_script_in_steps() {
     let calls = engine.during(|| drop(replica.partition.apply_pushes(writer.sent, NOON_MS)));
     assert_eq!(replica.verified().rows, 2_000);
     assert!((2..20).contains(&calls.commits), "{calls:?}");
+}
+
+impl Holder {
+    fn put_numbers(&mut self, numbers: std::ops::Range<u64>) {
+        let value = Bytes::from_static(b"1");
+        let all = Vec::from_iter(numbers.map(|n| (Bytes::from(n.to_string()), value.clone())));
+        for elements in all.chunks(ELEMENTS_MAX).map(<[_]>::to_vec) {
+            self.alter(CollectionWrite::Put {
+                elements,
+                only: PutMode::All,
+            })
+            .unwrap();
+        }
+    }
+
+    /// Lets so many elements expire, and at once begins the key anew with one element and an expiry.
+    fn begin_second_window(&mut self, elements: u64) {
+        for (count, lives_ms) in [(elements, 1), (1, NOON_MS)] {
+            self.put_numbers(0..count);
+            let (at_ms, only_if) = (Some(self.wall_ms + lives_ms), ExpiryCondition::Any);
+            self.commit(
+                ended(&self.partition, &KEY, at_ms, only_if, self.wall_ms)
+                    .unwrap()
+                    .0,
+            );
+            self.wall_ms += 1;
+        }
+    }
+}
+
+/// Each command once read all rows of such a key, to leave out the expired ones.
+#[test]
+fn a_set_that_has_begun_anew_is_counted_once() {
+    let kind = CollectionKind::Set;
+    let (engine, mut set) = counted(kind);
+    set.begin_second_window(2_000);
+    for n in 1..2_100 {
+        let calls = engine.during(|| {
+            set.put_numbers(n..n + 1);
+            assert_eq!(set.ask(CollectionRead::Count), Reply::Number(n + 1));
+        });
+        assert!(calls.reads < 20, "{n}: {calls:?}");
+    }
+    // A primary that only runs scripts counts nothing but drafts.
+    let mut cold = Holder::on(engine.clone(), kind, 2);
+    let [first, _, third] = [1, 2, 3].map(|salt| {
+        let calls = engine.during(|| {
+            let draft = cold.partition.draft(salt).unwrap();
+            let expiry = draft.expiry(&KEY, set.wall_ms).unwrap();
+            assert_eq!(draft.count_elements(kind, &KEY, &expiry).unwrap(), 2_100);
+        });
+        calls.reads
+    });
+    assert!(first > 2_000 && third < 20, "{first} {third}");
 }

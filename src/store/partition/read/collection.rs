@@ -13,6 +13,7 @@ use crate::StoreError;
 use crate::elements::CollectionStats;
 use crate::engine::{LONG_NAMES_BYTES_MAX, long_bytes};
 use crate::partition::Partition;
+use crate::partition::table::ExpiredRows;
 
 /// What a client sees under a key. Only concurrent writes can give a key both a value and elements,
 /// or elements of several kinds; clients then see the first in this order.
@@ -173,22 +174,13 @@ impl Partition {
         key: &[u8],
         expiry: &Expiry,
     ) -> Result<bool, StoreError> {
-        let rows = self.elements(kind, key)?.rows;
-        if rows == 0 || rows <= self.ended_fields(kind, key, expiry)? {
-            return Ok(false);
+        // Without a kept count, a search for one element is shorter than a walk through all.
+        if expiry.gone_before_ms > 0 && !kind.is_ordered() && self.is_arriving() {
+            return Ok(!self
+                .shown_names(&kind.collection(key), 0, 1, expiry)?
+                .is_empty());
         }
-        if kind.is_ordered() {
-            return Ok(self.ordered(kind, key, expiry)?.count()? > 0);
-        }
-        if expiry.gone_before_ms == 0 {
-            return Ok(true);
-        }
-        let one = PageSize {
-            elements: 1,
-            bytes: 1,
-        };
-        let page = self.page(&kind.collection(key), 0, one, expiry)?;
-        Ok(!page.elements.is_empty())
+        Ok(self.count_elements(kind, key, expiry)? > 0)
     }
 
     /// How many elements of `key` have not expired.
@@ -202,15 +194,25 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<u64, StoreError> {
         let all = self.elements(kind, key)?.rows;
-        if all > 0 && kind.is_ordered() {
+        if all == 0 {
+            return Ok(0);
+        }
+        if kind.is_ordered() {
             return self.ordered(kind, key, expiry)?.count();
         }
-        if all == 0 || expiry.gone_before_ms == 0 {
-            return Ok(all.saturating_sub(self.ended_fields(kind, key, expiry)?));
+        let ended = self.ended_fields(kind, key, expiry)?;
+        if expiry.gone_before_ms == 0 {
+            return Ok(all.saturating_sub(ended));
         }
-        // Expired elements are removed within seconds. Until then the rows must be read to count.
+        let collection = kind.collection(key);
+        // A field may have expired both by itself and with its key, and must not count twice.
+        if let Some(expired) = self.expired_rows(&collection, expiry.gone_before_ms)?
+            && (ended == 0 || expired.count == 0)
+        {
+            return Ok(all.saturating_sub(ended + expired.count));
+        }
         let mut count = 0_u64;
-        self.look_at(&kind.collection(key), 0, |_, versions| {
+        self.look_at(&collection, 0, |_, versions| {
             count = count.saturating_add(u64::from(unordered_value(versions, expiry).is_some()));
             true
         })?;
@@ -358,7 +360,14 @@ impl Partition {
             }
         }
         let (mut gone, mut bytes) = (Vec::new(), 0);
-        self.look_at(collection, 0, |name, versions| {
+        let expired = self.expired_rows(collection, expiry.gone_before_ms)?;
+        let (from, count) = expired.map_or((0, count), |of| {
+            (of.first_hash, count.min(of.count as usize))
+        });
+        if count == 0 {
+            return Ok(gone);
+        }
+        self.look_at(collection, from, |name, versions| {
             // A deleted row stays while it has a residual context, and no write can delete it again.
             if !versions.is_empty() && !shows(versions, expiry) {
                 gone.push(name.clone());
@@ -366,6 +375,17 @@ impl Partition {
             }
             gone.len() < count && bytes < LONG_NAMES_BYTES_MAX
         })?;
+        if let (Some(rows), Some(Name::Element { hash, .. })) =
+            (expired, gone.first().map(|row| Name::of(row)))
+        {
+            self.table.keep_expired_rows(
+                collection,
+                ExpiredRows {
+                    first_hash: hash,
+                    ..rows
+                },
+            );
+        }
         Ok(gone)
     }
 

@@ -1,16 +1,54 @@
 //! Walks through the rows of a collection.
 
 use bytes::Bytes;
-use netdb_core::object::{Expiry, Versions, before_hash};
+use netdb_core::object::{CollectionKind, Expiry, Versions, before_hash};
 
 use crate::engine::fill_a_read;
 use crate::error::StoreError;
 use crate::partition::Partition;
+use crate::partition::table::ExpiredRows;
 
 /// Rows read per step when elements are searched.
 const LOOKED_AT: usize = 256;
 
+/// The rows of a collection up to this size are read in some microseconds, so no count is kept of them.
+const WALKED_MAX: u64 = 16;
+
 impl Partition {
+    /// The rows of a set or hash that were written before `gone_before_ms`. None if the caller must read
+    /// the rows: they are few, or differ from the stored ones.
+    pub(in crate::partition) fn expired_rows(
+        &self,
+        collection: &[u8],
+        gone_before_ms: u64,
+    ) -> Result<Option<ExpiredRows>, StoreError> {
+        let stats = self.table.elements(collection)?;
+        if stats.rows <= WALKED_MAX
+            || self.is_arriving()
+            || CollectionKind::ordered_of(collection).is_some()
+        {
+            return Ok(None);
+        }
+        let fingerprint = stats.fingerprint;
+        if let Some(known) = self.table.expired_rows(collection)
+            && (known.gone_before_ms, known.fingerprint) == (gone_before_ms, fingerprint)
+        {
+            return Ok(Some(known));
+        }
+        let mut rows = ExpiredRows {
+            gone_before_ms,
+            fingerprint,
+            count: 0,
+            first_hash: u64::MAX,
+        };
+        self.look_at(collection, 0, |name, versions| {
+            rows.add(name, versions);
+            true
+        })?;
+        self.table.keep_expired_rows(collection, rows);
+        Ok(Some(rows))
+    }
+
     /// Passes the rows of a collection to `each` until it returns false.
     pub(super) fn look_at(
         &self,

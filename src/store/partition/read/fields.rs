@@ -44,7 +44,11 @@ impl Partition {
     /// Whether every row of a collection is visible.
     pub(super) fn shows_all(&self, collection: &[u8], expiry: &Expiry) -> Result<bool, StoreError> {
         let wall_ms = expiry.fields_at_ms;
-        Ok(expiry.gone_before_ms == 0
+        let has_no_expired = expiry.gone_before_ms == 0
+            || self
+                .expired_rows(collection, expiry.gone_before_ms)?
+                .is_some_and(|of| of.count == 0);
+        Ok(has_no_expired
             && (!self.table.may_have_ended_fields(wall_ms)?
                 || self.table.ended_fields(collection, wall_ms)? == 0))
     }

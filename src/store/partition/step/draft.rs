@@ -49,6 +49,10 @@ impl Partition {
 
     /// A partition with the present state of this one, which reads through `overlay`.
     pub(in crate::partition) fn above(&self, overlay: &Arc<Overlay>) -> Box<Self> {
+        for (collection, gone_before_ms) in self.table.take_uncounted() {
+            // After an error the copy counts for itself, and reports that error.
+            let _ = self.expired_rows(&collection, gone_before_ms);
+        }
         let (clock, table) = (self.clock.clone(), self.table.draft(overlay.clone()));
         let mut copy = Box::new(Self::of_table(
             self.id,

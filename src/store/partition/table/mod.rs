@@ -10,6 +10,7 @@
 mod cache;
 mod collections;
 mod ended_counts;
+mod expired_counts;
 mod fetch;
 mod field_ends;
 mod found;
@@ -24,6 +25,8 @@ use bytes::Bytes;
 
 use self::cache::Cache;
 use self::ended_counts::FieldEnds;
+pub(super) use self::expired_counts::ExpiredRows;
+use self::expired_counts::{COUNTED_MAX, ExpiredCounts};
 pub(crate) use self::fetch::RowFetch;
 use netdb_core::clock::{ActorId, Clock};
 use netdb_core::object::{CollectionKind, Name, Row};
@@ -34,7 +37,7 @@ use crate::StoreError;
 use crate::derived::{Index, IndexChange, Totals};
 pub(super) use crate::derived::{ROW_MERGED_BYTES_MAX, is_oversized, row_bytes};
 use crate::elements::{CollectionStats, StatsUpdate, Unseen};
-use crate::engine::{Batch, Engine, EngineError, Overlay, Piece, row_pieces};
+use crate::engine::{Batch, Engine, EngineError, Overlay, Piece, long_bytes, row_pieces};
 use crate::order::{OrderIndex, OrderTally, OrderUpdate, TALLY};
 use crate::weights::{ElementMix, Weights};
 
@@ -60,6 +63,10 @@ pub(super) struct RowTable {
     /// No version expires before this time.
     ends_from: Cell<u64>,
     field_ends: FieldEnds,
+    expired_counts: RefCell<ExpiredCounts>,
+    /// The collections whose expired rows a draft has had to count, with the time of their expiry. The
+    /// original counts them too, so that its later drafts need not.
+    uncounted: Arc<Mutex<BTreeMap<Vec<u8>, u64>>>,
     /// By actor, the counter below which no residual context names it. For an actor without an
     /// entry nothing is known.
     residuals_from: RefCell<BTreeMap<ActorId, u64>>,
@@ -89,6 +96,8 @@ impl RowTable {
             is_on_disk: engine.room().is_none(),
             engine,
             field_ends: FieldEnds::of(&totals),
+            expired_counts: RefCell::default(),
+            uncounted: Arc::default(),
             totals,
             tally: Cell::new(None),
             unseen: RefCell::default(),
@@ -111,6 +120,8 @@ impl RowTable {
             unseen: self.unseen.clone(),
             ends_from: self.ends_from.clone(),
             field_ends: self.field_ends.for_draft(),
+            expired_counts: self.expired_counts.clone(),
+            uncounted: self.uncounted.clone(),
             residuals_from: RefCell::default(),
             unread: Cell::new(0),
             ahead: None,
@@ -180,6 +191,26 @@ impl RowTable {
             Some(overlay) => overlay.stats_or(collection, stored),
             None => stored(),
         })
+    }
+
+    /// The last count of a collection's expired rows, which may be outdated.
+    pub(super) fn expired_rows(&self, collection: &[u8]) -> Option<ExpiredRows> {
+        self.expired_counts.borrow().get(collection)
+    }
+
+    pub(super) fn keep_expired_rows(&self, collection: &[u8], rows: ExpiredRows) {
+        self.expired_counts.borrow_mut().keep(collection, rows);
+        let mut uncounted = self.uncounted.lock();
+        if self.overlay.is_some()
+            && uncounted.len() < COUNTED_MAX
+            && long_bytes(collection.len()) == 0
+        {
+            uncounted.insert(collection.to_vec(), rows.gone_before_ms);
+        }
+    }
+
+    pub(super) fn take_uncounted(&self) -> BTreeMap<Vec<u8>, u64> {
+        std::mem::take(&mut self.uncounted.lock())
     }
 
     /// A number that changes whenever a client could see a change in a collection.
@@ -259,7 +290,14 @@ impl RowTable {
                 return Err(StoreError::WrongPartition { belongs, asked });
             }
             totals.replace(hash, key, before, after, &mut changes);
-            if collection.is_some() {
+            if let Some(collection) = collection {
+                self.expired_counts.borrow_mut().replace(
+                    &self.keyspace,
+                    collection,
+                    key,
+                    before,
+                    after,
+                );
                 let (stats, order) = of_elements.get_or_insert_default();
                 stats.replace(&self.keyspace, key, before, after);
                 order.replace(key, before, after);
