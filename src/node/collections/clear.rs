@@ -1,6 +1,6 @@
 //! Deletes elements: all of them when their key is deleted or gets a value, and expired ones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
@@ -276,6 +276,34 @@ pub(crate) fn remove_ended(
         }
     }
     Ok(pushes)
+}
+
+/// Deletes expired elements of these keys, which have a newer expiry time, and adds the pushes to `pushes`.
+/// The keys that may have more such elements are noted for the next sweep.
+pub(crate) fn remove_before_renewal(
+    partition: &mut Partition,
+    keys: BTreeSet<Bytes>,
+    wall_ms: u64,
+    pushes: &mut Vec<Push>,
+) -> Result<(), StoreError> {
+    let pushes_max = pushes.len() + SWEPT_OF_KEY_MAX;
+    for key in keys {
+        let expiry = partition.expiry(&key, 0)?;
+        let mut has_more = expiry
+            .ends_at_ms
+            .is_none_or(|at_ms| at_ms > expiry.gone_before_ms)
+            && expiry.gone_before_ms > 0;
+        while has_more && pushes.len() < pushes_max {
+            let writes = removed(partition, &key, &expiry)?;
+            let written = partition.write_all(writes.into_iter(), wall_ms)?;
+            has_more = !written.is_empty();
+            pushes.extend(written);
+        }
+        if has_more {
+            partition.note_renewed(&key);
+        }
+    }
+    Ok(())
 }
 
 /// Deletes some of the rows that a cut hides, or else its mark if it `may_unmark`.

@@ -7,7 +7,7 @@ use netdb_core::object::{CollectionKind, Lapse, Name, end_row, is_field, shared_
 use netdb_store::exchange::Push;
 use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, Write};
 
-use super::clear::remove_ended;
+use super::clear::{remove_before_renewal, remove_ended};
 
 /// The most steps in one sweep. Keys spread over all partitions, but the fields of a hash lie in
 /// one, so they get more than one step. Each holds the shard for some milliseconds.
@@ -19,8 +19,9 @@ pub(crate) struct SweepDuties {
     /// What this node deletes of the keys that only a write can remove: counters, strings with pages
     /// and collections.
     pub(crate) deletes: Option<ExpirySweep>,
-    /// Whether this node reports the expiry of the values that every replica removes by itself.
-    pub(crate) reports: bool,
+    /// Whether this node is the first owner. That node reports the expiry of the values that every replica
+    /// removes by itself, and deletes the expired elements of keys that have begun anew.
+    pub(crate) is_first: bool,
     /// Whether this node has all but the most recent writes of every member.
     pub(crate) is_in_step: bool,
 }
@@ -72,7 +73,7 @@ impl Swept {
             let mut ended = Vec::new();
             let expired = partition.expire(*removal, &mut ended);
             let mut fields = ended.iter().filter(|row| is_field(row)).count();
-            told.extend(ended.into_iter().filter(|_| duties.reports));
+            told.extend(ended.into_iter().filter(|_| duties.is_first));
             expired?;
             if let Some(due) = duties.deletes {
                 for push in partition.end_counters(due)? {
@@ -87,6 +88,10 @@ impl Swept {
         }
         if let Some(due) = &duties.deletes {
             (self.pushes).append(&mut remove_ended(partition, due, duties.is_in_step, told)?);
+        }
+        let renewed = partition.take_renewed();
+        if duties.is_first && !partition.is_rebuilding() {
+            remove_before_renewal(partition, renewed, removal.wall_ms, &mut self.pushes)?;
         }
         Ok(())
     }

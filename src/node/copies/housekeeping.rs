@@ -94,7 +94,7 @@ impl Copies {
                 let stands_in = group.is_owner && on_duty;
                 let duties = SweepDuties {
                     deletes: (is_first.then_some(removal)).or(stands_in.then_some(overdue)),
-                    reports: is_first,
+                    is_first,
                     is_in_step,
                 };
                 let mut swept = Swept::default();

@@ -76,7 +76,7 @@ mod upkeep;
 mod write;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -178,6 +178,9 @@ pub struct Partition {
     sweep_from_ms: (u64, u64),
     /// The listeners have heard of all keys that expired at these times.
     reported_ms: Range<u64>,
+    /// The keys that have got a new expiry time after an earlier one had passed. The index no longer
+    /// leads the sweep to their expired elements. A key that is missing here is noted at its next `EXPIRE`.
+    renewed: BTreeSet<Bytes>,
     committer: committer::Committer,
     /// Set if this partition is a draft itself.
     drafted: Option<Drafted>,
@@ -300,6 +303,7 @@ impl Partition {
             dot_conflicts: 0,
             sweep_from_ms: (0, 0),
             reported_ms: 0..0,
+            renewed: BTreeSet::new(),
             has_to_strip: Cell::new(false),
             committer: committer::Committer::default(),
             drafted: None,

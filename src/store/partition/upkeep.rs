@@ -233,6 +233,18 @@ impl Partition {
         Ok(keys)
     }
 
+    /// Notes a key that may have expired elements beside newer ones.
+    pub fn note_renewed(&mut self, key: &[u8]) {
+        if !self.is_draft() && self.renewed.len() < EXPIRE_KEYS_MAX && !self.renewed.contains(key) {
+            self.renewed.insert(Bytes::copy_from_slice(key));
+        }
+    }
+
+    /// Takes the keys that were [noted](Self::note_renewed).
+    pub fn take_renewed(&mut self) -> BTreeSet<Bytes> {
+        std::mem::take(&mut self.renewed)
+    }
+
     /// The rows of at most [`EXPIRE_KEYS_MAX`] versions that may have to be removed. A version
     /// expires after it is written, so older expiries need not be read.
     fn expired(&self, removal: &ExpirySweep) -> Result<BTreeSet<Bytes>, StoreError> {

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use super::streams::keeping;
 use super::*;
+use crate::collections::sweep::{SweepDuties, Swept};
 use crate::collections::write::ended;
 use netdb_replication::{ExpiryCondition, GroupWrite, PutMode};
 
@@ -345,4 +346,26 @@ fn a_set_that_has_begun_anew_is_counted_once() {
         calls.reads
     });
     assert!(first > 2_000 && third < 20, "{first} {third}");
+}
+
+/// `EXPIRE` deletes one step's worth of them. The others once stayed for as long as the key was busy.
+#[test]
+fn the_expired_elements_of_a_key_with_a_new_expiry_are_removed() {
+    for kind in [CollectionKind::Hash, List] {
+        let mut holder = Holder::new(kind, 1);
+        holder.begin_second_window(6_000);
+        let removal = holder.wall_ms.into();
+        let duties = SweepDuties {
+            deletes: Some(removal),
+            is_first: true,
+            is_in_step: true,
+        };
+        for _ in 0..2 {
+            Swept::default()
+                .sweep(&mut holder.partition, &removal, duties)
+                .unwrap();
+        }
+        assert_eq!(holder.verified().elements, 1);
+        assert_eq!(holder.ask(CollectionRead::Count), Reply::Number(1));
+    }
 }

@@ -51,7 +51,7 @@ impl Holder {
         let duties = SweepDuties {
             is_in_step: true,
             deletes: Some(self.wall_ms.into()),
-            reports: true,
+            is_first: true,
         };
         swept
             .sweep(&mut self.partition, &self.wall_ms.into(), duties)

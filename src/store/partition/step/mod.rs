@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, RUNS_MAX, VersionVector};
-use netdb_core::object::{Row, Versions};
+use netdb_core::object::{Row, Versions, key_of};
 
 use crate::StoreError;
 use crate::derived::Summary;
@@ -205,6 +205,14 @@ impl Partition {
     pub(super) fn install(&mut self, batch: &mut Batch) {
         self.closings.install(batch);
         self.recovery.install(batch);
+        for (name, row) in &batch.rows {
+            if row
+                .as_ref()
+                .is_some_and(|row| row.versions.expiry_at(0).gone_before_ms > 0)
+            {
+                self.note_renewed(&key_of(name));
+            }
+        }
         if let Some(removing) = &mut self.removing {
             removing.follow(batch);
         }
