@@ -200,7 +200,11 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
     match carried {
         Carried::Nothing | Carried::Refused => {}
         Carried::Value(context) => {
-            let (key, context) = (from.clone(), Some(context));
+            // A turn sees one state. Without a context it also deletes the elements that the value hides.
+            let (key, context) = (
+                from.clone(),
+                (!worker.node().is_in_turn()).then_some(context),
+            );
             worker.run_part(Request::Delete { key, context }).await?;
         }
         Carried::Elements(source, elements) => {

@@ -227,6 +227,22 @@ fn of_equal_changes_on_all_nodes_at_once_one_counts() {
     }
 }
 
+#[test]
+fn a_renamed_value_leaves_no_element_that_was_added_beside_it() {
+    let cluster = settled_cluster(3, 3);
+    race(&cluster, |connection, me, round| {
+        let command = if me == round % 3 { "SET" } else { "SADD" };
+        connection
+            .call(&[command, &round.to_string(), "a"])
+            .unwrap()
+    });
+    let mut connection = cluster.nodes[0].connect();
+    for key in (0..rounds()).map(|round| round.to_string()) {
+        assert_eq!(connection.call(&["RENAME", &key, "other"]), Ok(Value::ok()));
+        assert_eq!(connection.call(&["EXISTS", &key]), Ok(Value::Integer(0)));
+    }
+}
+
 /// Such additions were once concurrent values of the key, of which `EXPIRE` kept one.
 #[test]
 fn an_expiry_keeps_what_all_nodes_have_added_to_a_hyperloglog() {
