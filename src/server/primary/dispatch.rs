@@ -16,7 +16,7 @@ use crate::driver::Driver;
 use crate::failure::{Code, Failure};
 use crate::outcome::Wait;
 use crate::reading::read_at_one_moment;
-use crate::spec::{Args, Blocking, Context, Outcome, Spec};
+use crate::spec::{Args, Blocking, Context, Outcome, Pipelining, PlainWrite, Spec};
 
 /// Runs a command once: on the primary if its requests must take effect together.
 pub(crate) fn attempt(
@@ -29,7 +29,10 @@ pub(crate) fn attempt(
         let admitted = context.session.admitted.take();
         let call = admitted.or_else(|| PipelinedCall::of(context, row, args, is_program, None));
         context.session.pipelined = call;
-        if call.is_some_and(PipelinedCall::is_plain) {
+        if call.map_or_else(
+            || compares_on_primary(context, row, args),
+            PipelinedCall::is_plain,
+        ) {
             context.decide_writes(true);
             let outcome = here(context, row, args);
             context.decide_writes(false);
@@ -66,6 +69,16 @@ pub(crate) fn attempt(
         }
     };
     Ok(Outcome::Later(Box::pin(work), Wait::Long))
+}
+
+/// Whether a plain write is a decision for the sake of its reply, even if it joins no pipeline.
+fn compares_on_primary(context: &Context<'_>, row: &Spec, args: &Args) -> bool {
+    row.pipelining_of(args, false) == Pipelining::Plain(PlainWrite::Comparing)
+        && !context.node.is_in_turn()
+        && context.node.requests().can_decide(
+            &stored_keys(context, row, args),
+            context.consistency().write,
+        )
 }
 
 /// Runs the command's own code.

@@ -43,7 +43,10 @@ impl Pipelining {
 
     /// Whether the call may become a decision after it has begun.
     pub(crate) fn waits_for_forwarded(self) -> bool {
-        matches!(self, Self::WaitsForAll | Self::Plain(PlainWrite::Expiry))
+        matches!(
+            self,
+            Self::WaitsForAll | Self::Plain(PlainWrite::Expiry | PlainWrite::Comparing)
+        )
     }
 }
 

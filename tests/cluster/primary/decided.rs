@@ -199,7 +199,21 @@ fn a_member_that_all_move_at_once_arrives_in_one_set() {
 
 #[test]
 fn of_equal_changes_on_all_nodes_at_once_one_counts() {
+    one_of_equal_changes_counts(&settled_cluster(3, 3));
+}
+
+/// A `MONITOR` turns the pipelining of decisions off.
+#[test]
+fn of_equal_changes_one_counts_while_the_nodes_are_monitored() {
     let cluster = settled_cluster(3, 3);
+    let mut monitors = Vec::from_iter(cluster.nodes.iter().map(Node::connect));
+    for monitor in &mut monitors {
+        assert_eq!(monitor.call(&["MONITOR"]), Ok(Value::ok()));
+    }
+    one_of_equal_changes_counts(&cluster);
+}
+
+fn one_of_equal_changes_counts(cluster: &Cluster) {
     for change in [
         &["PFADD", "sketch", "b"][..],
         &["ZADD", "scores", "CH", "2", "a"],
@@ -215,7 +229,7 @@ fn of_equal_changes_on_all_nodes_at_once_one_counts() {
             };
             assert_eq!(connection.call(&first), Ok(Value::Integer(1)));
         }
-        let replies = race(&cluster, |connection, _, round| {
+        let replies = race(cluster, |connection, _, round| {
             let key = key(round);
             let command = [&[change[0], &key], &change[2..]].concat();
             connection.call(&command).unwrap()
