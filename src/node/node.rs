@@ -611,8 +611,24 @@ impl Node {
             || self.copies.breaks(InjectedFault::CutOutOfStep);
         self.copies.keep_house(now, &view, is_in_step);
         if self.copies.gate().why_refused(true).is_none() {
-            self.copies
-                .sweep(call, &view, is_on_duty(now, &view), is_in_step);
+            let lags = self.anti_entropy.region_lags(now, &view).into_iter();
+            let far_lag = lags
+                .map(|lag| {
+                    if lag.is_known {
+                        lag.time
+                    } else {
+                        Duration::MAX
+                    }
+                })
+                .max();
+            let on_duty = is_on_duty(now, &view);
+            self.copies.sweep(
+                call,
+                &view,
+                on_duty,
+                is_in_step,
+                far_lag.unwrap_or_default(),
+            );
             self.decisions.claims().review(call, &view);
             let inbox = self.decisions.inbox();
             let gaps = (self.anti_entropy).close_dead_actors(

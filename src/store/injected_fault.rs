@@ -244,4 +244,6 @@ pub enum InjectedFault {
     PersistWhenSwept,
     /// N125: the referee compares writes from before and after the expiry of their key (R91).
     CountAcrossExpiry,
+    /// N126: a node deletes expired keys by a copy that may lack writes (R92).
+    SweepStaleCopies,
 }

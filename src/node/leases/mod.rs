@@ -248,6 +248,27 @@ impl Leases {
         until.is_none_or(|until| micros(arrived) < until.load(Ordering::Acquire))
     }
 
+    /// The time since the copy of a partition was last current; none if this node is isolated. Like a
+    /// request, the call keeps the node asking for leases.
+    pub(crate) fn staleness(&self, call: &mut Call<'_>, id: PartitionId) -> Option<Duration> {
+        let now = call.now().mono;
+        // An isolated copy counts as current. The lock keeps both facts from changing one by one.
+        self.change(call, |state, call| {
+            if self.is_isolated(None) && self.is_isolated(Some(id)) {
+                return None;
+            }
+            let Some(stale) = self.of(id).filter(|_| !self.is_current(Some(id), now)) else {
+                return Some(Duration::ZERO);
+            };
+            state.demand(call, now);
+            let until = stale.current_until.load(Ordering::Acquire);
+            Some(match until {
+                0 => Duration::MAX,
+                _ => Duration::from_micros(micros(now) - until),
+            })
+        })
+    }
+
     /// Asks the owners for the grants that a request needs which came at `arrived`.
     pub(crate) fn demand(&self, call: &mut Call<'_>, arrived: Instant) {
         self.change(call, |state, call| state.demand(call, arrived));

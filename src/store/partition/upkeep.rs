@@ -29,6 +29,9 @@ pub struct ExpirySweep {
     /// Remove only versions written at this time or later; `u64::MAX` removes none. Older versions
     /// may have got their expiry from a clock that disagrees with the present one.
     pub written_since_ms: u64,
+    /// Delete counters and collections only if their expiry was written at this time or later. A deletion
+    /// spreads, and an unreachable replica may have renewed the older keys.
+    pub deletes_since_ms: u64,
 }
 
 impl ExpirySweep {
@@ -39,6 +42,10 @@ impl ExpirySweep {
 
     fn takes(&self, written: Option<Hlc>) -> bool {
         written.is_some_and(|hlc| hlc.wall_ms() >= self.written_since_ms)
+    }
+
+    fn deletes(&self, written: Option<Hlc>) -> bool {
+        self.takes(written.filter(|hlc| hlc.wall_ms() >= self.deletes_since_ms))
     }
 }
 
@@ -124,6 +131,14 @@ impl Partition {
         self.table.trim();
     }
 
+    /// Whether a version may have expired at `wall_ms`. If none has, the answer takes no read as a rule.
+    pub fn may_have_expired(&self, wall_ms: u64) -> bool {
+        !self
+            .table
+            .ending(0, wall_ms, 1)
+            .is_ok_and(|rows| rows.is_empty())
+    }
+
     /// Removes versions that expired [`MAX_DRIFT_MS`] or more ago, of at most [`EXPIRE_KEYS_MAX`]
     /// keys. Returns how many keys it touched, and adds keys without any version left to `ended`.
     ///
@@ -145,7 +160,7 @@ impl Partition {
         let count = keys.len();
         let advance = Advance::new(&self.clock);
         let mut rows = Vec::with_capacity(count);
-        let (mut unread, mut prolonged) = (None, 0);
+        let (mut unread, mut staying) = (None, 0);
         for key in keys {
             let row = match self.row(&key) {
                 Ok(row) => row,
@@ -155,8 +170,8 @@ impl Partition {
                     continue;
                 }
             };
-            prolonged +=
-                usize::from(row.versions.sums() > 0 && !row.versions.ended_counter(until_ms));
+            let is_prolonged = row.versions.sums() > 0 && !row.versions.ended_counter(until_ms);
+            staying += usize::from(is_prolonged || !removal.deletes(row.versions.last_hlc()));
             let context = row.own_context();
             let count = row.versions.len();
             let mut versions = row.versions;
@@ -170,9 +185,9 @@ impl Partition {
             }
         }
         // The sums of a counter keep the expiry time that they were written with. Counters whose
-        // expiry was extended since must not fill every step, so the sweep skips them, and starts
-        // over when it reaches the end of the index.
-        let (from_ms, passes) = (self.sweep_from(&removal), prolonged * 2 > count);
+        // expiry was extended since must not fill every step, nor must keys that may not be deleted.
+        // So the sweep skips them, and starts over when it reaches the end of the index.
+        let (from_ms, passes) = (self.sweep_from(&removal), staying * 2 > count);
         if (passes || self.sweep_from_ms.0 > 0)
             && let Some(last_ms) = self.table.nth_end(from_ms, until_ms, EXPIRE_KEYS_MAX)?
         {
@@ -210,7 +225,7 @@ impl Partition {
         for key in self.expired(&removal)? {
             let local = self.row(&key)?;
             let versions = &local.versions;
-            if versions.ended_counter(removal.until_ms()) && removal.takes(versions.last_hlc()) {
+            if versions.ended_counter(removal.until_ms()) && removal.deletes(versions.last_hlc()) {
                 deletes.push(Planned::replacing(key, local, None, None));
             }
         }
@@ -226,7 +241,7 @@ impl Partition {
         let mut keys = Vec::new();
         let ended = self.expired(removal)?.into_iter();
         for end in ended.filter(|row| Name::of(row) == Name::End) {
-            if removal.takes(self.row(&end)?.versions.last_hlc()) {
+            if removal.deletes(self.row(&end)?.versions.last_hlc()) {
                 keys.push(shared_key_of(&end));
             }
         }

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_node::replication::ConsistencyLevel::{One, Quorum};
+use netdb_core::placement::VoterRegions;
+use netdb_node::replication::ConsistencyLevel::{LocalQuorum, One, Quorum};
 use netdb_node::replication::{Change, ExpiryCondition, Reply, Request};
 use netdb_store::InjectedFault;
 
 use crate::canaries::{FAILOVER_MS, Played, notices, quiet, with};
-use crate::clients::pool::Command::{self, Add, Expire, Push};
+use crate::clients::pool::Command::{self, Add, Expire, Incr, Push};
 use crate::plan::Fault;
+use crate::regions::regions;
 use crate::world::World;
 
 const KEY: Bytes = Bytes::from_static(b"pool:window");
@@ -81,6 +83,51 @@ fn writes_on_two_sides_of_an_expiry_must_not_count_each_other() {
                         },
                     );
                 world.demand(COUNTED, counts == right)
+            },
+        );
+    }
+}
+
+/// The node or region that is cut off has no client, and only sees the old expiry time pass.
+#[test]
+fn a_side_that_misses_a_renewal_must_not_delete_the_key() {
+    const KEPT: &str = "a_renewed_key_keeps_its_data";
+    for profile in [quiet(), regions(VoterRegions::Home, 40)] {
+        notices(
+            KEPT,
+            with(InjectedFault::SweepStaleCopies, profile),
+            |world| {
+                let side = match world.plan.profile.regions {
+                    Some(_) => world.plan.profile.nodes_in(2),
+                    None => vec![2],
+                };
+                let keys = [(Add, KEY), (Incr, Bytes::from("pool:number"))];
+                let (at_ms, only_if) = (world.now_at(0).wall_ms + 8_000, ExpiryCondition::Any);
+                for (write, key) in keys.clone() {
+                    world.request(0, write.request(key.clone()), LocalQuorum)?;
+                    let change = Change::End { at_ms, only_if };
+                    world.request(0, Request::Update { key, change }, LocalQuorum)?;
+                }
+                world.pass(1_000)?;
+                world.step(Fault::Partition {
+                    side,
+                    one_way: false,
+                });
+                world.pass(FAILOVER_MS)?;
+                for (_, key) in keys.clone() {
+                    world.request(0, Expire.request(key), LocalQuorum)?;
+                }
+                world.pass(20_000)?;
+                world.step(Fault::Heal);
+                world.pass(20_000)?;
+                for (write, key) in keys {
+                    let is_old = match world.request(0, write.request(key), LocalQuorum)?.0 {
+                        Reply::Altered(result) => result.count == 0,
+                        reply => matches!(reply, Reply::Changed(of) if of.sum == Some(2.into())),
+                    };
+                    world.demand(KEPT, is_old)?;
+                }
+                Ok(())
             },
         );
     }

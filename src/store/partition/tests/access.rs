@@ -37,6 +37,7 @@ impl From<u64> for ExpirySweep {
         Self {
             wall_ms,
             written_since_ms: 0,
+            deletes_since_ms: 0,
         }
     }
 }

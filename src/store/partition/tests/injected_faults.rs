@@ -16,7 +16,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 115] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 116] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -132,6 +132,7 @@ impl InjectedFault {
         (Self::BeginLifetimeAtRequest, "N123", "R89"),
         (Self::PersistWhenSwept, "N124", "R90"),
         (Self::CountAcrossExpiry, "N125", "R91"),
+        (Self::SweepStaleCopies, "N126", "R92"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

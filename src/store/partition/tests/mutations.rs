@@ -107,6 +107,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
+        | InjectedFault::SweepStaleCopies
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce

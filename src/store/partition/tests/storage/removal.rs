@@ -58,6 +58,7 @@ fn a_time_that_has_moved_removes_nothing_that_is_older() {
         let removal = ExpirySweep {
             wall_ms: LATER_MS,
             written_since_ms,
+            deletes_since_ms: 0,
         };
         assert_eq!(removed(&mut a, removal), [0; 3]);
         assert_eq!(
@@ -75,6 +76,7 @@ fn a_time_that_has_moved_removes_nothing_that_is_older() {
     let removal = ExpirySweep {
         wall_ms: LATER_MS,
         written_since_ms: NOON_MS,
+        deletes_since_ms: 0,
     };
     assert_eq!(removed(&mut a, removal), [1; 3]);
 }
@@ -84,4 +86,24 @@ fn once_time_is_steady_everything_goes() {
     let mut a = ending_replica();
     assert_eq!(removed(&mut a, ExpirySweep::from(END_MS)), [0; 3], "drift");
     assert_eq!(removed(&mut a, ExpirySweep::from(LATER_MS)), [1; 3]);
+}
+
+#[test]
+fn keys_that_must_not_be_deleted_hold_up_no_other_removal() {
+    let mut a = ending_replica();
+    for n in 0..3_000 {
+        let end = Write::Expiry(VersionKind::End {
+            gone_before_ms: 0,
+            ends_at_ms: Some(n + 1),
+        });
+        a.partition
+            .write(end_row(n.to_string().as_bytes()), end, None, NOON_MS)
+            .unwrap();
+    }
+    let removal = ExpirySweep {
+        deletes_since_ms: LATER_MS,
+        ..LATER_MS.into()
+    };
+    let steps = [(); 3].map(|()| removed(&mut a, removal));
+    assert_eq!(steps, [[0; 3], [0; 3], [1, 0, 0]]);
 }
