@@ -10,6 +10,7 @@
 //! | [`Copies`] | the partitions in their shards, the engine, the [`View`] of their other replicas, and their `leases` |
 //! | [`Eviction`] | keeps the data within its limits |
 //! | [`AntiEntropy`] | compares the copies with those of peers, and fetches what lost pushes have left out |
+//! | `Sweeper` | removes what has expired |
 //! | [`Cluster`] | the roster: joining, leaving, and moving partitions to their new owners |
 //! | [`Transfers`](transfer::Transfers) | backups and restores, and [snapshots](snapshot) of one moment |
 //! | [`Announcer`] | sends published messages, and names the writes that they may overtake |
@@ -43,6 +44,7 @@ mod paged_change;
 mod replica;
 mod shard;
 pub mod snapshot;
+mod sweeper;
 #[cfg(test)]
 mod tests;
 pub mod transfer;

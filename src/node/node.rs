@@ -35,6 +35,7 @@ use crate::incoming::IncomingRows;
 use crate::replica::LocalReplica;
 use crate::shard::push_batch::ReceivedPush;
 use crate::shard::removals::ReceivedRange;
+use crate::sweeper::Sweeper;
 use crate::transfer::Transfers;
 
 /// Interval between two rounds of expiry and dot-log cleanup.
@@ -111,6 +112,7 @@ pub struct Node {
     copies: Arc<Copies>,
     eviction: Arc<Eviction>,
     anti_entropy: Arc<AntiEntropy>,
+    sweeper: Sweeper,
     cluster: Cluster,
     transfers: Transfers,
     announcer: Arc<Announcer>,
@@ -198,6 +200,7 @@ impl Node {
             options: params.of_partitions(),
         };
         Ok(Self {
+            sweeper: Sweeper::new(copies.clone(), anti_entropy.clone()),
             cluster: Cluster::new(
                 member,
                 copies.clone(),
@@ -573,6 +576,7 @@ impl Node {
             *self.housekeeping_due.lock() = now.mono + HOUSEKEEPING_INTERVAL;
             self.keep_house(call);
         }
+        self.sweeper.handle_timeout(call);
         self.cluster.handle_timeout(call);
         self.anti_entropy.take_in(call);
         self.incoming.take_early_ranges(call);
@@ -591,6 +595,7 @@ impl Node {
             self.anti_entropy.poll_timeout(),
             self.incoming.poll_timeout(),
             self.copies.installs().due(),
+            self.sweeper.poll_timeout(),
             Some(housekeeping),
             Some(self.cluster.poll_timeout()),
         ];
@@ -600,7 +605,9 @@ impl Node {
     /// Whether something large is being installed or removed. Then the next
     /// [time slice](Self::handle_timeout) may take some milliseconds.
     pub fn is_taking_in(&self) -> bool {
-        self.copies.installs().due().is_some() || self.eviction.has_work()
+        self.copies.installs().due().is_some()
+            || self.eviction.has_work()
+            || self.sweeper.poll_timeout().is_some()
     }
 
     fn keep_house(&self, call: &mut Call<'_>) {
@@ -611,24 +618,9 @@ impl Node {
             || self.copies.breaks(InjectedFault::CutOutOfStep);
         self.copies.keep_house(now, &view, is_in_step);
         if self.copies.gate().why_refused(true).is_none() {
-            let lags = self.anti_entropy.region_lags(now, &view).into_iter();
-            let far_lag = lags
-                .map(|lag| {
-                    if lag.is_known {
-                        lag.time
-                    } else {
-                        Duration::MAX
-                    }
-                })
-                .max();
             let on_duty = is_on_duty(now, &view);
-            self.copies.sweep(
-                call,
-                &view,
-                on_duty,
-                is_in_step,
-                far_lag.unwrap_or_default(),
-            );
+            self.copies.resume_syncs(call, &view, on_duty);
+            self.sweeper.sweep_all(call, on_duty, is_in_step);
             self.decisions.claims().review(call, &view);
             let inbox = self.decisions.inbox();
             let gaps = (self.anti_entropy).close_dead_actors(

@@ -1,17 +1,13 @@
-//! The periodic removal of what has expired in one partition.
+//! One step of the removal of what has expired in one partition.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Lapse, Name, end_row, is_field, shared_key_of};
 use netdb_store::exchange::Push;
-use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, StoreError, Write};
+use netdb_store::{ExpirySweep, Partition, StoreError, Write};
 
 use super::clear::{remove_before_renewal, remove_ended};
-
-/// The most steps in one sweep. Keys spread over all partitions, but the fields of a hash lie in
-/// one, so they get more than one step. Each holds the shard for some milliseconds.
-const FIELD_STEPS_MAX: usize = 8;
 
 /// What this node does for all replicas of a partition.
 #[derive(Clone, Copy)]
@@ -31,6 +27,8 @@ pub(crate) struct SweepDuties {
 pub(crate) struct Swept {
     pushes: Vec<Push>,
     lapses: Vec<(Bytes, Lapse)>,
+    /// How many rows were removed without a push.
+    values: usize,
 }
 
 impl Swept {
@@ -56,6 +54,11 @@ impl Swept {
             .try_for_each(|key| self.close_hash(partition, key, removal.wall_ms))
     }
 
+    /// How many rows the sweep has removed.
+    pub(crate) fn rows(&self) -> usize {
+        self.values + self.pushes.len()
+    }
+
     /// The deletions to push, and what to tell subscribers.
     pub(crate) fn into_parts(self) -> (Vec<Push>, Vec<(Bytes, Lapse)>) {
         (self.pushes, self.lapses)
@@ -69,24 +72,16 @@ impl Swept {
         duties: SweepDuties,
         told: &mut Vec<Bytes>,
     ) -> Result<(), StoreError> {
-        for _ in 0..FIELD_STEPS_MAX {
-            let mut ended = Vec::new();
-            let expired = partition.expire(*removal, &mut ended);
-            let mut fields = ended.iter().filter(|row| is_field(row)).count();
-            told.extend(ended.into_iter().filter(|_| duties.is_first));
-            expired?;
-            if let Some(due) = duties.deletes {
-                for push in partition.end_counters(due)? {
-                    fields += usize::from(is_field(&push.key));
-                    told.extend((Name::of(&push.key) != Name::Page).then(|| push.key.clone()));
-                    self.pushes.push(push);
-                }
-            }
-            if fields < EXPIRE_KEYS_MAX / 2 {
-                break;
-            }
-        }
+        let mut ended = Vec::new();
+        let expired = partition.expire(*removal, &mut ended);
+        self.values += ended.len();
+        told.extend(ended.into_iter().filter(|_| duties.is_first));
+        expired?;
         if let Some(due) = &duties.deletes {
+            for push in partition.end_counters(*due)? {
+                told.extend((Name::of(&push.key) != Name::Page).then(|| push.key.clone()));
+                self.pushes.push(push);
+            }
             (self.pushes).append(&mut remove_ended(partition, due, duties.is_in_step, told)?);
         }
         let renewed = partition.take_renewed();

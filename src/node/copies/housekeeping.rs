@@ -2,14 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::time::Duration;
 
 use netdb_core::machine::Now;
-use netdb_replication::{Call, Effect, Note, View};
-use netdb_store::{Authorship, ExpirySweep, InjectedFault, Partition};
+use netdb_replication::{Call, Note, View};
 
 use super::Copies;
-use crate::collections::sweep::{SweepDuties, Swept};
 use crate::shard::sync::settle;
 
 /// Rows of one partition that are rewritten per round because their versions together outgrew
@@ -19,17 +16,6 @@ const COLLAPSED_MAX: usize = 1;
 /// The shortest pause between two reports of expired keys. The timer comes every 100 ms at least.
 const REPORT_PAUSE_MS: u64 = 50;
 
-/// How long the other owners leave an expired key to the first owner, which may have a full disk. Two
-/// owners that delete one key would both publish its `expired` event.
-const FIRST_OWNER_WAIT: Duration = Duration::from_secs(10);
-
-/// How long expired values wait for a copy that is behind. Removing a renewed value loses nothing, but
-/// publishes a wrong event. A region that lags by more counts as cut off.
-const STALENESS_MAX: Duration = Duration::from_secs(10);
-
-/// An idle node asks for a lease so long before a key expires, so that the next sweep finds its copy current.
-const LEASE_AHEAD_MS: u64 = 1_000;
-
 impl Copies {
     /// Removes expired data only if it was written at `since_ms` or later, in milliseconds since
     /// the Unix epoch: 0 (the default) for all of it, `u64::MAX` for none.
@@ -37,6 +23,10 @@ impl Copies {
     /// Call it before [`Now`] jumps, so that nothing is removed because of a doubtful time.
     pub fn remove_expired_since(&self, since_ms: u64) {
         self.expiries_since_ms.store(since_ms, Release);
+    }
+
+    pub(crate) fn expiries_since_ms(&self) -> u64 {
+        self.expiries_since_ms.load(Acquire)
     }
 
     /// Tells clients that cache of the keys that have just expired. Their removal comes a second later.
@@ -79,24 +69,9 @@ impl Copies {
         }
     }
 
-    /// Removes what has expired, and repeats overdue requests of full syncs. If this node is `on_duty`,
-    /// it also does what the first owner has left undone, and rewrites rows that outgrew a message.
-    /// `far_lag` is the longest time by which this node is behind another region.
-    pub(crate) fn sweep(
-        &self,
-        call: &mut Call<'_>,
-        view: &View,
-        on_duty: bool,
-        is_in_step: bool,
-        far_lag: Duration,
-    ) {
-        let (wall_ms, cut_off) = (call.now().wall_ms, &self.cut_off_since_ms);
-        let far_lag = Some(far_lag).filter(|lag| *lag <= STALENESS_MAX);
-        if far_lag.is_none() || self.leases.is_isolated(None) {
-            cut_off.fetch_min(wall_ms, Relaxed);
-        } else {
-            cut_off.store(u64::MAX, Relaxed);
-        }
+    /// Repeats overdue requests of full syncs. A node that is `on_duty` also rewrites rows that outgrew a
+    /// message.
+    pub(crate) fn resume_syncs(&self, call: &mut Call<'_>, view: &View, on_duty: bool) {
         for shard in &self.shards {
             let shard = &mut *shard.lock();
             shard
@@ -104,79 +79,17 @@ impl Copies {
                 .ask_again(call, &mut shard.partitions, &view.reachable);
             for (id, partition) in &mut shard.partitions {
                 let group = view.group(*id);
-                partition.meet(&group.receivers(), view.is_single());
-                let is_first = group.is_owner && group.rank == 0;
-                let stands_in = group.is_owner && on_duty;
-                let (mut removal, staleness) =
-                    self.sweep_of(call, partition, is_first || stands_in, far_lag);
-                let earlier = |by: Duration| ExpirySweep {
-                    wall_ms: wall_ms.saturating_sub(by.as_millis().try_into().unwrap_or(u64::MAX)),
-                    ..removal
-                };
-                let wait = if is_first {
-                    staleness
-                } else {
-                    staleness.max(FIRST_OWNER_WAIT)
-                };
-                let duties = SweepDuties {
-                    deletes: (is_first || stands_in).then(|| earlier(wait)),
-                    is_first,
-                    is_in_step,
-                };
-                removal = earlier(staleness.min(STALENESS_MAX));
-                let mut swept = Swept::default();
-                let author = partition
-                    .has_reported(&removal)
-                    .then_some(Authorship::REPORTED_EXPIRY);
-                let authorship = Authorship::of(author);
-                let mut done = swept.sweep(partition, &removal, duties);
-                drop(authorship);
-                let (mut pushes, lapses) = swept.into_parts();
-                if stands_in && done.is_ok() {
-                    done = partition
+                if on_duty && group.is_owner {
+                    partition.meet(&group.receivers(), view.is_single());
+                    let pushes = partition
                         .collapse(COLLAPSED_MAX)
-                        .map(|more| pushes.extend(more));
-                }
-                for (key, lapse) in lapses {
-                    call.push(Effect::Expired { key, lapse });
-                }
-                for push in pushes {
-                    call.push_to(group.near(), &Arc::new(push));
-                }
-                if let Err(error) = done {
-                    call.storage_failed(*id, &error);
+                        .inspect_err(|error| call.storage_failed(*id, error));
+                    for push in pushes.unwrap_or_default() {
+                        call.push_to(group.near(), &Arc::new(push));
+                    }
                 }
             }
         }
-    }
-
-    /// What a current copy may remove now, and for how long this copy may have missed renewals (R92).
-    /// Only a node that `deletes` for all replicas needs to know that time.
-    fn sweep_of(
-        &self,
-        call: &mut Call<'_>,
-        copy: &Partition,
-        deletes: bool,
-        far_lag: Option<Duration>,
-    ) -> (ExpirySweep, Duration) {
-        let mut sweep = ExpirySweep {
-            wall_ms: call.now().wall_ms,
-            written_since_ms: self.expiries_since_ms.load(Acquire),
-            deletes_since_ms: 0,
-        };
-        if self.breaks(InjectedFault::SweepStaleCopies) {
-            return (sweep, Duration::ZERO);
-        }
-        let near_lag = if deletes && copy.may_have_expired(sweep.wall_ms + LEASE_AHEAD_MS) {
-            self.leases.staleness(call, copy.id())
-        } else {
-            Some(Duration::ZERO)
-        };
-        // A cut may last for days, so the keys that get their expiry during the cut must go.
-        if near_lag.is_none() || far_lag.is_none() {
-            sweep.deletes_since_ms = self.cut_off_since_ms.load(Relaxed);
-        }
-        (sweep, near_lag.max(far_lag).unwrap_or_default())
     }
 
     /// Marks all copies as incomplete, or marks those as complete that never had another replica.

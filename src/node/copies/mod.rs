@@ -72,8 +72,6 @@ pub struct Copies {
     installs: InstallTimer,
     /// Expired data is removed only if it was written at this time or later.
     expiries_since_ms: AtomicU64,
-    /// Since when this node has been isolated, or out of touch with a region; `u64::MAX` while it is not.
-    cut_off_since_ms: AtomicU64,
     /// Listeners have heard of the keys that expired up to this time.
     expiries_reported_ms: AtomicU64,
     /// For the incarnations of new actors.

@@ -82,7 +82,6 @@ impl Copies {
             timeout: Ordered::new(Rank::Detail, timeout),
             installs: InstallTimer::new(now.mono),
             expiries_since_ms: AtomicU64::new(0),
-            cut_off_since_ms: AtomicU64::new(u64::MAX),
             expiries_reported_ms: AtomicU64::new(0),
             rng: Ordered::new(Rank::Detail, rng),
         })

@@ -248,24 +248,17 @@ impl Leases {
         until.is_none_or(|until| micros(arrived) < until.load(Ordering::Acquire))
     }
 
-    /// The time since the copy of a partition was last current; none if this node is isolated. Like a
-    /// request, the call keeps the node asking for leases.
-    pub(crate) fn staleness(&self, call: &mut Call<'_>, id: PartitionId) -> Option<Duration> {
-        let now = call.now().mono;
-        // An isolated copy counts as current. The lock keeps both facts from changing one by one.
-        self.change(call, |state, call| {
-            if self.is_isolated(None) && self.is_isolated(Some(id)) {
-                return None;
-            }
-            let Some(stale) = self.of(id).filter(|_| !self.is_current(Some(id), now)) else {
-                return Some(Duration::ZERO);
-            };
-            state.demand(call, now);
-            let until = stale.current_until.load(Ordering::Acquire);
-            Some(match until {
-                0 => Duration::MAX,
-                _ => Duration::from_micros(micros(now) - until),
-            })
+    /// The time since the copy of a partition was last current; none if this node is isolated.
+    pub(crate) fn staleness(&self, now: Instant, id: PartitionId) -> Option<Duration> {
+        // An isolated copy counts as current. The lock keeps the two facts from changing one by one.
+        let _state = self.state.lock();
+        let until = self
+            .of(id)
+            .map_or(u64::MAX, |of| of.current_until.load(Ordering::Acquire));
+        let is_isolated = self.is_isolated(None) && self.is_isolated(Some(id));
+        (!is_isolated).then(|| match until {
+            0 => Duration::MAX,
+            _ => Duration::from_micros(micros(now).saturating_sub(until)),
         })
     }
 

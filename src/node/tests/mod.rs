@@ -18,6 +18,7 @@ mod placement;
 mod primary;
 mod read_snapshots;
 pub(super) mod support;
+mod sweeps;
 mod transfer;
 mod turns;
 mod update;

@@ -131,11 +131,11 @@ impl Partition {
         self.table.trim();
     }
 
-    /// Whether a version may have expired at `wall_ms`. If none has, the answer takes no read as a rule.
-    pub fn may_have_expired(&self, wall_ms: u64) -> bool {
+    /// Whether a version may expire between these times. Before the first expiry, the answer takes no read.
+    pub fn may_expire_between(&self, from_ms: u64, until_ms: u64) -> bool {
         !self
             .table
-            .ending(0, wall_ms, 1)
+            .ending(from_ms, until_ms, 1)
             .is_ok_and(|rows| rows.is_empty())
     }
 

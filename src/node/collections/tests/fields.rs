@@ -167,9 +167,14 @@ fn nothing_stays_of_a_hash_whose_fields_have_expired() {
         }
         hash.set_field(&"first".into(), Some(NOON_MS + 1_000));
         hash.end_hash(key_end);
-        for lapses in [&[Lapse::Fields][..], &[Lapse::LastFields], &[]] {
+        for lapses in [
+            &[Lapse::Fields][..],
+            &[Lapse::Fields, Lapse::LastFields],
+            &[],
+        ] {
             hash.wall_ms += 2_000;
-            assert_eq!(hash.lapses(), lapses);
+            // So many fields take two steps.
+            assert_eq!([hash.lapses(), hash.lapses()].concat(), lapses);
         }
         assert_eq!(hash.stored_rows(), 0);
     }

@@ -1,0 +1,210 @@
+//! Decides when expired data is removed, and by which node.
+//!
+//! Every replica removes expired values by itself. Counters and collections need a deletion, which the first
+//! owner makes for all replicas. A deletion also takes a key that a client has renewed on another node. So a
+//! copy is swept only up to the time at which it is known to have had all acknowledged writes (R92).
+//!
+//! Each partition gets one step a second. Keys with one `{tag}` and the fields of a hash may expire faster
+//! than that, so a partition whose step was full gets further steps in between.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use netdb_core::clock::MAX_DRIFT_MS;
+use netdb_core::machine::{Instant, Now};
+use netdb_core::placement::PartitionId;
+use netdb_replication::{Call, Effect, Ordered, Rank, View};
+use netdb_store::{Authorship, EXPIRE_KEYS_MAX, ExpirySweep, InjectedFault, Partition};
+
+use crate::anti_entropy::AntiEntropy;
+use crate::collections::sweep::{SweepDuties, Swept};
+use crate::copies::Copies;
+
+/// How long the other owners leave an expired key to the first owner, which may have a full disk. Two
+/// owners that delete one key would both publish its `expired` event.
+const FIRST_OWNER_WAIT: Duration = Duration::from_secs(10);
+
+/// How long expired values wait for a copy that is behind. Removing a renewed value loses nothing, but
+/// publishes a wrong event. A region that lags by more counts as cut off.
+const LAG_MAX: Duration = Duration::from_secs(10);
+
+/// An idle node asks for a lease so long before a key expires, so that the next sweep finds its copy current.
+const LEASE_AHEAD_MS: u64 = 1_000;
+
+/// The time until a further step, for each row of the last one. That allows 100,000 rows a second, which is
+/// more than clients can write to one partition.
+const TIME_PER_ROW: Duration = Duration::from_micros(10);
+
+/// Removes expired data from the copies.
+pub(crate) struct Sweeper {
+    copies: Arc<Copies>,
+    anti_entropy: Arc<AntiEntropy>,
+    state: Ordered<SweeperState>,
+}
+
+#[derive(Default)]
+struct SweeperState {
+    /// Since when this node has been isolated or out of touch with a region, by its wall clock.
+    cut_off_since_ms: Option<u64>,
+    /// The partitions that get further steps, in turn, and the time of the next step.
+    backlog: VecDeque<PartitionId>,
+    due: Instant,
+}
+
+/// What the steps of one round have in common.
+struct SweepRound {
+    view: Arc<View>,
+    /// The longest time by which this node is behind another region; none if that region is cut off.
+    far_lag: Option<Duration>,
+    cut_off_since_ms: Option<u64>,
+    on_duty: bool,
+    is_in_step: bool,
+}
+
+impl Sweeper {
+    pub(crate) fn new(copies: Arc<Copies>, anti_entropy: Arc<AntiEntropy>) -> Self {
+        Self {
+            copies,
+            anti_entropy,
+            state: Ordered::new(Rank::Detail, SweeperState::default()),
+        }
+    }
+
+    /// Takes a step in every partition. A node that is `on_duty` also does what the first owner has left undone.
+    pub(crate) fn sweep_all(&self, call: &mut Call<'_>, on_duty: bool, is_in_step: bool) {
+        let round = SweepRound {
+            on_duty,
+            is_in_step,
+            ..self.round(call.now())
+        };
+        for mut shard in self.copies.each_shard() {
+            for copy in shard.partitions.values_mut() {
+                self.step(call, &round, copy);
+            }
+        }
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let state = self.state.lock();
+        (!state.backlog.is_empty()).then_some(state.due)
+    }
+
+    /// Takes a further step if one is due, and the disk keeps up.
+    pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
+        let due = self.poll_timeout().filter(|due| *due <= call.now().mono);
+        let Some(id) = due.and_then(|_| self.state.lock().backlog.pop_front()) else {
+            return;
+        };
+        let round = self.round(call.now());
+        if self.copies.gate().why_refused(true).is_none()
+            && let Some(copy) = self.copies.shard_of(id).lock().partitions.get_mut(&id)
+            && !copy.is_behind()
+        {
+            self.step(call, &round, copy);
+        }
+    }
+
+    fn round(&self, now: Now) -> SweepRound {
+        let view = self.copies.view();
+        let mut lags = self.anti_entropy.region_lags(now, &view).into_iter();
+        let far_lag = lags.try_fold(Duration::ZERO, |longest, lag| {
+            (lag.is_known && lag.time <= LAG_MAX).then_some(longest.max(lag.time))
+        });
+        let is_cut_off = far_lag.is_none() || self.copies.leases().is_isolated(None);
+        let since_ms = &mut self.state.lock().cut_off_since_ms;
+        *since_ms = since_ms.or(Some(now.wall_ms)).filter(|_| is_cut_off);
+        SweepRound {
+            view,
+            far_lag,
+            cut_off_since_ms: *since_ms,
+            on_duty: false,
+            is_in_step: false,
+        }
+    }
+
+    fn step(&self, call: &mut Call<'_>, round: &SweepRound, copy: &mut Partition) {
+        let (id, group) = (copy.id(), round.view.group(copy.id()));
+        copy.meet(&group.receivers(), round.view.is_single());
+        let (removal, duties) = self.plan(call, round, copy);
+        let mut swept = Swept::default();
+        let authorship = Authorship::of(
+            copy.has_reported(&removal)
+                .then_some(Authorship::REPORTED_EXPIRY),
+        );
+        let done = swept.sweep(copy, &removal, duties);
+        drop(authorship);
+        if let Err(error) = done {
+            call.storage_failed(id, &error);
+        } else if swept.rows() >= EXPIRE_KEYS_MAX / 2 {
+            let mut state = self.state.lock();
+            state.due = call.now().mono + TIME_PER_ROW * swept.rows() as u32;
+            if !state.backlog.contains(&id) {
+                state.backlog.push_back(id);
+            }
+        }
+        let (pushes, lapses) = swept.into_parts();
+        for (key, lapse) in lapses {
+            call.push(Effect::Expired { key, lapse });
+        }
+        for push in pushes {
+            call.push_to(group.near(), &Arc::new(push));
+        }
+    }
+
+    /// For how long a copy may have missed writes of its region; none if this node is isolated. Asks for a
+    /// lease if a key has expired in that time, or is about to.
+    fn near_lag(&self, call: &mut Call<'_>, copy: &Partition) -> Option<Duration> {
+        let (now, leases) = (call.now(), self.copies.leases());
+        let lag = leases.staleness(now.mono, copy.id())?;
+        let known_ms = earlier_ms(now.wall_ms, lag).saturating_sub(MAX_DRIFT_MS);
+        if !lag.is_zero() && copy.may_expire_between(known_ms, now.wall_ms + LEASE_AHEAD_MS) {
+            leases.demand(call, now.mono);
+        }
+        Some(lag)
+    }
+
+    /// Which values a copy may remove now, and what it does for the other replicas.
+    fn plan(
+        &self,
+        call: &mut Call<'_>,
+        round: &SweepRound,
+        copy: &Partition,
+    ) -> (ExpirySweep, SweepDuties) {
+        let (wall_ms, group) = (call.now().wall_ms, round.view.group(copy.id()));
+        let is_first = group.is_owner && group.rank == 0;
+        let deletes = is_first || group.is_owner && round.on_duty;
+        let (mut near_lag, mut far_lag) = (Some(Duration::ZERO), round.far_lag);
+        if self.copies.breaks(InjectedFault::SweepStaleCopies) {
+            far_lag = near_lag;
+        } else if deletes {
+            near_lag = self.near_lag(call, copy);
+        }
+        // A cut may last for days, so the keys that get their expiry during the cut must go.
+        let deletes_since_ms = match near_lag.and(far_lag) {
+            Some(_) => 0,
+            None => round.cut_off_since_ms.unwrap_or(u64::MAX),
+        };
+        let earlier = |by: Duration| ExpirySweep {
+            wall_ms: earlier_ms(wall_ms, by),
+            written_since_ms: self.copies.expiries_since_ms(),
+            deletes_since_ms,
+        };
+        let lag = near_lag.max(far_lag).unwrap_or_default();
+        let wait = if is_first {
+            lag
+        } else {
+            lag.max(FIRST_OWNER_WAIT)
+        };
+        let duties = SweepDuties {
+            deletes: deletes.then(|| earlier(wait)),
+            is_first,
+            is_in_step: round.is_in_step,
+        };
+        (earlier(lag.min(LAG_MAX)), duties)
+    }
+}
+
+fn earlier_ms(wall_ms: u64, by: Duration) -> u64 {
+    wall_ms.saturating_sub(by.as_millis().try_into().unwrap_or(u64::MAX))
+}
