@@ -251,6 +251,8 @@ pub(crate) fn remove_ended(
     let (mut pushes, wall_ms) = (Vec::new(), removal.wall_ms);
     for key in partition.ended_collections(removal)? {
         let (is_cut, end, begun) = (is_marked(partition, &key)?, end_row(&key), pushes.len());
+        let expiry = partition.expiry(&key, wall_ms)?;
+        let has_ended = !is_cut && expiry.gone_before_ms > 0 && expiry.ends_at_ms.is_none();
         // One key gets several steps, because all rows of a large key are in one partition.
         while pushes.len() - begun < SWEPT_OF_KEY_MAX {
             let writes = if is_cut {
@@ -264,7 +266,7 @@ pub(crate) fn remove_ended(
             let written = partition.write_all(writes.into_iter(), wall_ms)?;
             let has_more = written.len() >= ELEMENTS_MAX && !is_last;
             pushes.extend(written);
-            if is_last && !is_cut {
+            if is_last && has_ended {
                 ended.push(value_row(key.clone()));
             }
             if !has_more {
@@ -349,7 +351,11 @@ fn ended_elements(partition: &Partition, key: &Bytes, wall_ms: u64) -> Result<Wr
     if gone == rows_of_elements(partition, key)? {
         writes.insert(end_row(key), Write::Delete);
     } else if gone == 0 {
-        writes.insert(end_row(key), cleared_expiry(&expiry));
+        // The time that has passed may be the earlier one of two concurrent times.
+        let later = expiry
+            .ends_at_ms
+            .map(|at_ms| Write::Expiry(expiry.ending(Some(at_ms))));
+        writes.insert(end_row(key), later.unwrap_or(cleared_expiry(&expiry)));
     }
     Ok(writes)
 }

@@ -144,6 +144,23 @@ fn expired_members_have_no_rank_before_they_are_removed() {
     assert_eq!(set.verified().elements, 2);
 }
 
+/// The sweep once found the earlier time, took the expiry from the key, and reported the key as expired.
+#[test]
+fn the_later_of_two_concurrent_expiries_outlasts_the_earlier() {
+    let [mut one, mut other] = pair(List);
+    one.push(Side::Last, ["a"]);
+    one.meet(&mut other);
+    expire_at(&mut one, NOON_MS + 60_000);
+    expire_at(&mut other, NOON_MS + 90_000);
+    one.meet(&mut other);
+    let sweeps = [70_000, 100_000].map(|ms| {
+        let mut ended = Vec::new();
+        remove_ended(&mut one.partition, &(NOON_MS + ms).into(), true, &mut ended).unwrap();
+        (ended.len(), one.verified().rows)
+    });
+    assert_eq!(sweeps, [(0, 2), (1, 0)]);
+}
+
 #[test]
 fn long_changes_go_on_in_steps() {
     let mut list = Holder::new(List, 1);
