@@ -7,7 +7,7 @@
 //! Each partition gets one step a second. Keys with one `{tag}` and the fields of a hash may expire faster
 //! than that, so a partition whose step was full gets further steps in between.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ use crate::copies::Copies;
 const FIRST_OWNER_WAIT: Duration = Duration::from_secs(10);
 
 /// How long expired values wait for a copy that is behind. Removing a renewed value loses nothing, but
-/// publishes a wrong event. A region that lags by more counts as cut off.
+/// publishes a wrong event. An unreachable region that lags by more counts as cut off.
 const LAG_MAX: Duration = Duration::from_secs(10);
 
 /// An idle node asks for a lease so long before a key expires, so that the next sweep finds its copy current.
@@ -45,19 +45,30 @@ pub(crate) struct Sweeper {
 
 #[derive(Default)]
 struct SweeperState {
-    /// Since when this node has been isolated or out of touch with a region, by its wall clock.
-    cut_off_since_ms: Option<u64>,
+    /// The present cut, and since when it has been the same, by the wall clock.
+    cut: NetworkCut,
+    cut_since_ms: u64,
     /// The partitions that get further steps, in turn, and the time of the next step.
     backlog: VecDeque<PartitionId>,
     due: Instant,
 }
 
+/// Whose writes this node cannot expect soon.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct NetworkCut {
+    /// The partitions of whose owners this node hears no majority.
+    isolated: BTreeSet<PartitionId>,
+    /// The regions that are cut off, by their numbers.
+    regions: Vec<usize>,
+}
+
 /// What the steps of one round have in common.
 struct SweepRound {
     view: Arc<View>,
-    /// The longest time by which this node is behind another region; none if that region is cut off.
-    far_lag: Option<Duration>,
-    cut_off_since_ms: Option<u64>,
+    /// The longest time by which this node is behind a region that is not cut off.
+    far_lag: Duration,
+    cut: NetworkCut,
+    cut_since_ms: u64,
     on_duty: bool,
     is_in_step: bool,
 }
@@ -107,17 +118,38 @@ impl Sweeper {
 
     fn round(&self, now: Now) -> SweepRound {
         let view = self.copies.view();
-        let mut lags = self.anti_entropy.region_lags(now, &view).into_iter();
-        let far_lag = lags.try_fold(Duration::ZERO, |longest, lag| {
-            (lag.is_known && lag.time <= LAG_MAX).then_some(longest.max(lag.time))
-        });
-        let is_cut_off = far_lag.is_none() || self.copies.leases().is_isolated(None);
-        let since_ms = &mut self.state.lock().cut_off_since_ms;
-        *since_ms = since_ms.or(Some(now.wall_ms)).filter(|_| is_cut_off);
+        let is_isolated = |id: &PartitionId| self.copies.leases().is_isolated(Some(*id));
+        let mut cut = NetworkCut {
+            isolated: self.copies.keyspace().all().filter(is_isolated).collect(),
+            regions: Vec::new(),
+        };
+        let mut far_lag = Duration::ZERO;
+        for (region, lag) in self.anti_entropy.region_lags(now, &view).iter().enumerate() {
+            let lag = if lag.is_known {
+                lag.time
+            } else {
+                Duration::MAX
+            };
+            let mut members = view
+                .placement
+                .regions()
+                .into_iter()
+                .flat_map(|all| all.members(region));
+            if lag > LAG_MAX && !members.any(|id| view.reachable.contains(&id)) {
+                cut.regions.push(region);
+            } else {
+                far_lag = far_lag.max(lag);
+            }
+        }
+        let mut state = self.state.lock();
+        if state.cut != cut {
+            (state.cut, state.cut_since_ms) = (cut.clone(), now.wall_ms);
+        }
         SweepRound {
             view,
             far_lag,
-            cut_off_since_ms: *since_ms,
+            cut,
+            cut_since_ms: state.cut_since_ms,
             on_duty: false,
             is_in_step: false,
         }
@@ -174,23 +206,25 @@ impl Sweeper {
         let (wall_ms, group) = (call.now().wall_ms, round.view.group(copy.id()));
         let is_first = group.is_owner && group.rank == 0;
         let deletes = is_first || group.is_owner && round.on_duty;
-        let (mut near_lag, mut far_lag) = (Some(Duration::ZERO), round.far_lag);
-        if self.copies.breaks(InjectedFault::SweepStaleCopies) {
-            far_lag = near_lag;
-        } else if deletes {
-            near_lag = self.near_lag(call, copy);
-        }
+        let near_lag = if deletes {
+            self.near_lag(call, copy)
+        } else {
+            Some(Duration::ZERO)
+        };
         // A cut may last for days, so the keys that get their expiry during the cut must go.
-        let deletes_since_ms = match near_lag.and(far_lag) {
-            Some(_) => 0,
-            None => round.cut_off_since_ms.unwrap_or(u64::MAX),
+        let (lag, deletes_since_ms) = match near_lag.map(|lag| lag.max(round.far_lag)) {
+            _ if self.copies.breaks(InjectedFault::SweepStaleCopies) => (Duration::ZERO, 0),
+            Some(lag) if round.cut.regions.is_empty() => (lag, 0),
+            Some(lag) => (lag, round.cut_since_ms),
+            None if round.cut.isolated.contains(&copy.id()) => (round.far_lag, round.cut_since_ms),
+            // The isolation has begun during this round.
+            None => (Duration::MAX, 0),
         };
         let earlier = |by: Duration| ExpirySweep {
             wall_ms: earlier_ms(wall_ms, by),
             written_since_ms: self.copies.expiries_since_ms(),
             deletes_since_ms,
         };
-        let lag = near_lag.max(far_lag).unwrap_or_default();
         let wait = if is_first {
             lag
         } else {

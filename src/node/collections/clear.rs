@@ -291,6 +291,7 @@ pub(crate) fn remove_before_renewal(
     let pushes_max = pushes.len() + SWEPT_OF_KEY_MAX;
     for key in keys {
         let expiry = partition.expiry(&key, 0)?;
+        // A stream cut and an eviction store a time that has passed, and are left to `remove_ended`.
         let mut has_more = expiry
             .ends_at_ms
             .is_none_or(|at_ms| at_ms > expiry.gone_before_ms)

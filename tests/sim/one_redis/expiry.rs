@@ -88,47 +88,69 @@ fn writes_on_two_sides_of_an_expiry_must_not_count_each_other() {
     }
 }
 
-/// The node or region that is cut off has no client, and only sees the old expiry time pass.
-#[test]
-fn a_side_that_misses_a_renewal_must_not_delete_the_key() {
-    const KEPT: &str = "a_renewed_key_keeps_its_data";
-    for profile in [quiet(), regions(VoterRegions::Home, 40)] {
-        notices(
-            KEPT,
-            with(InjectedFault::SweepStaleCopies, profile),
-            |world| {
-                let side = match world.plan.profile.regions {
-                    Some(_) => world.plan.profile.nodes_in(2),
-                    None => vec![2],
-                };
-                let keys = [(Add, KEY), (Incr, Bytes::from("pool:number"))];
-                let (at_ms, only_if) = (world.now_at(0).wall_ms + 8_000, ExpiryCondition::Any);
-                for (write, key) in keys.clone() {
-                    world.request(0, write.request(key.clone()), LocalQuorum)?;
-                    let change = Change::End { at_ms, only_if };
-                    world.request(0, Request::Update { key, change }, LocalQuorum)?;
-                }
-                world.pass(1_000)?;
-                world.step(Fault::Partition {
-                    side,
-                    one_way: false,
-                });
-                world.pass(FAILOVER_MS)?;
-                for (_, key) in keys.clone() {
-                    world.request(0, Expire.request(key), LocalQuorum)?;
-                }
-                world.pass(20_000)?;
-                world.step(Fault::Heal);
-                world.pass(20_000)?;
-                for (write, key) in keys {
-                    let is_old = match world.request(0, write.request(key), LocalQuorum)?.0 {
-                        Reply::Altered(result) => result.count == 0,
-                        reply => matches!(reply, Reply::Changed(of) if of.sum == Some(2.into())),
-                    };
-                    world.demand(KEPT, is_old)?;
-                }
-                Ok(())
-            },
-        );
+const RENEWED: &str = "a_renewed_key_keeps_its_data";
+
+/// The `side` has no client, and only sees the old expiry time pass.
+fn renew_without(world: &mut World, side: Vec<usize>) -> Played {
+    let keys = [(Add, KEY), (Incr, Bytes::from("pool:number"))];
+    let (at_ms, only_if) = (world.now_at(0).wall_ms + 8_000, ExpiryCondition::Any);
+    for (write, key) in keys.clone() {
+        world.request(0, write.request(key.clone()), LocalQuorum)?;
+        let change = Change::End { at_ms, only_if };
+        world.request(0, Request::Update { key, change }, LocalQuorum)?;
     }
+    world.pass(1_000)?;
+    world.step(Fault::Partition {
+        side,
+        one_way: false,
+    });
+    world.pass(FAILOVER_MS)?;
+    for (_, key) in keys.clone() {
+        world.request(0, Expire.request(key), LocalQuorum)?;
+    }
+    world.pass(20_000)?;
+    world.step(Fault::Heal);
+    world.pass(20_000)?;
+    for (write, key) in keys {
+        let is_old = match world.request(0, write.request(key), LocalQuorum)?.0 {
+            Reply::Altered(result) => result.count == 0,
+            reply => matches!(reply, Reply::Changed(of) if of.sum == Some(2.into())),
+        };
+        world.demand(RENEWED, is_old)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_node_that_misses_a_renewal_must_not_delete_the_key() {
+    let profiles = with(InjectedFault::SweepStaleCopies, quiet());
+    notices(RENEWED, profiles, |world| renew_without(world, vec![2]));
+}
+
+#[test]
+fn a_region_that_misses_a_renewal_must_not_delete_the_key() {
+    let profiles = with(
+        InjectedFault::SweepStaleCopies,
+        regions(VoterRegions::Home, 40),
+    );
+    notices(RENEWED, profiles, |world| {
+        renew_without(world, world.plan.profile.nodes_in(2))
+    });
+}
+
+/// The keys get their expiry during the first fault, which must not allow their deletion in the second.
+#[test]
+fn a_second_cut_must_spare_the_keys_from_the_time_of_the_first() {
+    let profiles = with(
+        InjectedFault::SweepStaleCopies,
+        regions(VoterRegions::Home, 40),
+    );
+    notices(RENEWED, profiles, |world| {
+        for node in world.plan.profile.nodes_in(1) {
+            let length = Duration::from_secs(45);
+            world.step(Fault::Pause { node, length });
+        }
+        world.pass(15_000)?;
+        renew_without(world, world.plan.profile.nodes_in(2))
+    });
 }
