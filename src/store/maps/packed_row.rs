@@ -198,11 +198,15 @@ mod tests {
     }
 
     fn rows() -> impl Strategy<Value = Row> {
-        let sums = (prop::option::of(dots()), any::<(i128, Option<u64>)>()).prop_map(
-            |(epoch, (sum, ends_at_ms))| {
+        let numbers = prop_oneof![
+            any::<i128>().prop_map(Decimal::of_units),
+            any::<i64>().prop_map(Decimal::from)
+        ];
+        let sums = (prop::option::of(dots()), numbers, any::<Option<u64>>()).prop_map(
+            |(epoch, sum, ends_at_ms)| {
                 Box::new(VersionKind::Sum {
                     epoch,
-                    sum: Decimal::of_units(sum),
+                    sum,
                     ends_at_ms,
                 })
             },
@@ -246,6 +250,30 @@ mod tests {
                 prop_assert_eq!(packed.unpack(&codec), row);
             }
         }
+    }
+
+    #[test]
+    fn a_small_count_takes_two_bytes_beside_its_dot_and_time() {
+        let header_bytes = |part| {
+            let version = Version {
+                hlc: Hlc(1),
+                expire_at_ms: None,
+                value: Bytes::new(),
+                part,
+                added: None,
+            };
+            let row = Row {
+                versions: Versions::one(Dot::default(), version),
+                ..Row::default()
+            };
+            RowCodec::default().encode(&row, 0).unwrap()[0].len()
+        };
+        let count = VersionKind::Sum {
+            epoch: None,
+            sum: 63.into(),
+            ends_at_ms: None,
+        };
+        assert_eq!(header_bytes(Some(count.into())), header_bytes(None) + 2);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! ```text
 //! row   = actor and flags | counter | time | logical counter | added? | expiry? | kind? | value
 //! kind  = length | a VersionKind, as on disk
+//!       | 0 | the sum of a counter, if it is an integer and has no epoch or expiry
 //! ```
 //!
 //! All numbers are [varints](super::varint). An actor is its number in the codec's table, and times are
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, Hlc};
 use netdb_core::codec;
-use netdb_core::object::{Row, Version, Versions};
+use netdb_core::object::{Row, Version, VersionKind, Versions};
 use smallvec::SmallVec;
 
 use super::varint;
@@ -26,6 +27,9 @@ const FLAG_BITS: u32 = 3;
 
 /// The most bytes of an encoded `VersionKind`. Only a claim of several versions has more.
 const KIND_BYTES_MAX: usize = 64;
+
+/// Stands in place of the length of a kind, which is never zero, before the sum of a plain counter.
+const WHOLE_SUM: u8 = 0;
 
 /// The header and the value of an encoded row.
 pub(crate) type EncodedRow<'a> = [&'a [u8]; 2];
@@ -79,7 +83,10 @@ impl RowCodec {
         if let Some(at_ms) = expire_at_ms {
             varint::put_near(out, ms, *at_ms);
         }
-        if let Some(kind) = part {
+        if let Some(sum) = part.as_ref().and_then(|kind| whole_sum(kind)) {
+            out.push(WHOLE_SUM);
+            varint::put_near(out, 0, sum.cast_unsigned());
+        } else if let Some(kind) = part {
             let length = codec::encoded_len(kind).ok()?;
             varint::put(out, Some(length).filter(|it| *it <= KIND_BYTES_MAX)? as u64);
             codec::encode_into(kind, out).ok()?;
@@ -97,10 +104,7 @@ impl RowCodec {
         let hlc = Hlc(Hlc::at(ms).0 + varint::take(rest));
         let added = (first & HAS_ADDED != 0).then(|| Hlc(varint::take_near(rest, hlc.0)));
         let expire_at_ms = (first & HAS_EXPIRY != 0).then(|| varint::take_near(rest, ms));
-        let part = (first & HAS_KIND != 0).then(|| {
-            codec::decode::<_, { 16 * KIND_BYTES_MAX }>(varint::take_bytes(rest))
-                .expect("this process has encoded the kind")
-        });
+        let part = (first & HAS_KIND != 0).then(|| take_kind(rest).into());
         let version = Version {
             hlc,
             expire_at_ms,
@@ -112,5 +116,30 @@ impl RowCodec {
             versions: Versions::one(Dot { actor, n }, version),
             ..Row::default()
         }
+    }
+}
+
+/// The sum of a counter that has begun without a base, has no expiry time, and is an integer.
+fn whole_sum(kind: &VersionKind) -> Option<i64> {
+    match kind {
+        VersionKind::Sum {
+            epoch: None,
+            sum,
+            ends_at_ms: None,
+        } => sum.to_i64(),
+        _ => None,
+    }
+}
+
+fn take_kind(bytes: &mut &[u8]) -> VersionKind {
+    let Some(rest) = bytes.strip_prefix(&[WHOLE_SUM]) else {
+        return codec::decode::<_, { 16 * KIND_BYTES_MAX }>(varint::take_bytes(bytes))
+            .expect("this process has encoded the kind");
+    };
+    *bytes = rest;
+    VersionKind::Sum {
+        epoch: None,
+        sum: varint::take_near(bytes, 0).cast_signed().into(),
+        ends_at_ms: None,
     }
 }
