@@ -16,10 +16,10 @@ use serde::{Deserialize, Serialize};
 /// The table has so many parts, each with a lock, so that threads seldom meet.
 const PARTS: usize = 64;
 
-/// Bytes of the memory budget per remembered key. An entry takes 20 to 40 bytes.
+/// Bytes of the memory budget per remembered key. An entry takes 15 to 30 bytes.
 const BUDGET_BYTES_PER_KEY: u64 = 1024;
 
-/// The most keys in one part: they fill a table of 272 KiB, which is halved within a millisecond.
+/// The most keys in one part: they fill a table of 208 KiB, which is halved within a millisecond.
 const PART_KEYS_MAX: usize = 14_336;
 
 /// The initial LFU counter of a key in Redis, and Redis's `lfu-log-factor`.
@@ -86,8 +86,9 @@ pub struct KeyUses {
 
 #[derive(Debug, Default)]
 struct UsesPart {
-    /// By the hash of a key, the second of its last use and its count.
-    keys: HashMap<u64, (u32, u32), SameHash>,
+    /// By the hash of a key, the second of its last use and its count. In a full part, one key in
+    /// 300,000 shares its entry with another.
+    keys: HashMap<u32, (u32, u32), SameHash>,
     /// Keys that are not here have had no use after this second.
     forgotten_s: u32,
 }
@@ -110,7 +111,9 @@ impl std::hash::Hasher for SameHash {
     }
 
     fn write(&mut self, bytes: &[u8]) {
-        self.0 = bytes.try_into().map_or(0, u64::from_ne_bytes);
+        // The hash table takes the bucket from the lowest bits and the tag from the highest.
+        let hash = u64::from(bytes.try_into().map_or(0, u32::from_ne_bytes));
+        self.0 = hash << u32::BITS | hash;
     }
 }
 
@@ -160,11 +163,12 @@ impl KeyUses {
         KeyUse { idle_s, count }
     }
 
-    fn part_of(&self, namespace: Namespace, key: &[u8]) -> (u64, MutexGuard<'_, UsesPart>) {
+    fn part_of(&self, namespace: Namespace, key: &[u8]) -> (u32, MutexGuard<'_, UsesPart>) {
         let hash = self.hasher.hash_one((u8::from(namespace), key));
-        // The middle bits choose the part, because the hash table of a part uses the lowest and the
-        // highest bits.
-        (hash, self.parts[(hash >> 32) as usize % PARTS].lock())
+        (
+            hash as u32,
+            self.parts[(hash >> 32) as usize % PARTS].lock(),
+        )
     }
 }
 
