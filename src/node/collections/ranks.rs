@@ -87,19 +87,36 @@ pub(super) fn search(
     ranks: Range<u64>,
     mut each: impl FnMut(Visited) -> bool,
 ) -> Result<u64, StoreError> {
-    let last = ranks.end.min(ranks.start.saturating_add(SEARCHED_MAX));
-    let (mut next, mut room, mut goes_on) = (ranks.start, VISITED_MAX, true);
-    while goes_on && next < last && room > 0 {
-        let (start, count) = match next {
-            0 => (0, NEAR_THE_END),
-            _ => (pass(view, item, from, next..ranks.end)?, PASSED_AT_ONCE),
-        };
-        let end = ranks.end.min(start + count.min(room));
-        next = visit(view, from, start..end, |one| {
+    let (mut next, mut goes_on) = (ranks.start, true);
+    // Returns how far the visit has got, and whether the search goes on behind it.
+    let mut look_at = |some: Range<u64>| {
+        let reached = visit(view, from, some.clone(), |one| {
             goes_on = each(one);
             goes_on
         })?;
-        goes_on &= next == end;
+        Ok::<_, StoreError>((reached, goes_on && reached == some.end))
+    };
+    if next == 0 {
+        let (reached, goes_on) = look_at(0..ranks.end.min(NEAR_THE_END))?;
+        if !goes_on || reached == ranks.end {
+            return Ok(reached);
+        }
+        next = reached;
+    }
+    if let Some(found) = find_cached(view, item, from, next..ranks.end)? {
+        for rank in found {
+            if let (reached, false) = look_at(rank..rank + 1)? {
+                return Ok(reached);
+            }
+        }
+        return Ok(ranks.end);
+    }
+    let last = ranks.end.min(ranks.start.saturating_add(SEARCHED_MAX));
+    let (mut room, mut goes_on) = (VISITED_MAX, true);
+    while goes_on && next < last && room > 0 {
+        let start = pass_stored(view, item, from, next..last)?;
+        let end = ranks.end.min(start + PASSED_AT_ONCE.min(room));
+        (next, goes_on) = look_at(start..end)?;
         room -= end - start;
     }
     Ok(next)
@@ -111,23 +128,51 @@ pub(super) fn pass(
     view: &OrderedView<'_>,
     item: &[u8],
     from: Side,
+    start: u64,
+) -> Result<u64, StoreError> {
+    let end = view.count()?.max(start);
+    match find_cached(view, item, from, start..end)? {
+        Some(found) => Ok(found.first().copied().unwrap_or(end)),
+        None => {
+            let last = end.min(start.saturating_add(SEARCHED_MAX));
+            pass_stored(view, item, from, start..last)
+        }
+    }
+}
+
+/// The ranks at which a list may have `item`, if the cached rows tell that sooner than the stored ones.
+/// A search often ends early, so at first only the work of one request is set against the cached rows.
+fn find_cached(
+    view: &OrderedView<'_>,
+    item: &[u8],
+    from: Side,
+    ranks: Range<u64>,
+) -> Result<Option<Vec<u64>>, StoreError> {
+    let mut reads = ranks.end.saturating_sub(ranks.start);
+    if ranks.start < SEARCHED_MAX {
+        reads = reads.min(SEARCHED_MAX);
+    }
+    view.find_cached(from == Side::Last, ranks, item, reads)
+}
+
+/// The first of `ranks` at which the stored rows of a list may have `item`.
+fn pass_stored(
+    view: &OrderedView<'_>,
+    item: &[u8],
+    from: Side,
     ranks: Range<u64>,
 ) -> Result<u64, StoreError> {
-    let last = ranks.end.min(ranks.start.saturating_add(SEARCHED_MAX));
-    let (last, mut next) = (last.min(view.count()?), ranks.start);
+    let mut next = ranks.start;
     // A short rest is not scanned: in a queue, crossing the rows of popped items would take longer
     // than reading the items.
-    while last.saturating_sub(next) >= PASSED_AT_ONCE {
+    while ranks.end.saturating_sub(next) >= PASSED_AT_ONCE {
         let end = next + PASSED_AT_ONCE;
         if view.may_hold(from == Side::Last, next..end, item, KEYS_BYTES_MAX / 2)? {
             break;
         }
         next = end;
     }
-    match next - ranks.start {
-        SEARCHED_MAX => view.skip_to(from == Side::Last, next..ranks.end.min(view.count()?), item),
-        _ => Ok(next),
-    }
+    Ok(next)
 }
 
 /// The ranks of a stretch, counted from the end `from`.

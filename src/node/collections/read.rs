@@ -115,7 +115,7 @@ pub(crate) fn answer(
             count,
         } => ranks::range(&view()?, &stretch, from, skip, count)?,
         CollectionRead::Pass { item, from, skip } => {
-            Reply::Number(ranks::pass(&view()?, &item, from, skip..u64::MAX)?)
+            Reply::Number(ranks::pass(&view()?, &item, from, skip)?)
         }
         CollectionRead::CountIn(stretch) => {
             let ranks = ranks::ranks_of(&view()?, &stretch, Side::First)?;

@@ -172,10 +172,10 @@ impl<M: Default> RowMap<M> {
         )
     }
 
-    /// The names of the rows that may have this value.
-    pub(crate) fn holders<'a>(&'a self, value: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+    /// The rows that may have this value.
+    pub(crate) fn holders<'a>(&'a self, value: &'a [u8]) -> impl Iterator<Item = &'a PackedRow> {
         let rows = self.places_from(0).map(|place| self.row(place));
-        rows.filter(|row| row.may_have(value)).map(PackedRow::key)
+        rows.filter(|row| row.may_have(value))
     }
 
     pub(crate) fn hash(&self, key: &[u8]) -> u32 {

@@ -28,8 +28,9 @@ struct EngineCalls {
     scans: usize,
 }
 
+/// Rows are cached above the engine if it has a budget for them.
 #[derive(Default)]
-struct CountingEngine(Memory, Mutex<EngineCalls>);
+struct CountingEngine(Memory, Mutex<EngineCalls>, Option<RowBudget>);
 
 impl CountingEngine {
     fn during(&self, work: impl FnOnce()) -> EngineCalls {
@@ -118,7 +119,7 @@ impl Engine for CountingEngine {
     }
 
     fn row_budget(&self) -> &RowBudget {
-        self.0.row_budget()
+        self.2.as_ref().unwrap_or(self.0.row_budget())
     }
 
     fn snapshot(&self, id: PartitionId) -> Result<Arc<dyn Reader>, EngineError> {
@@ -225,6 +226,29 @@ fn a_search_reads_only_the_items_near_those_that_it_finds() {
     remove(u64::MAX, Side::Last, 3);
     remove(u64::MAX, Side::First, 4);
     let left = (0..20_000).filter(|n| !is_marked(n) && ![1_000, 19_000].contains(n));
+    let left = Vec::from_iter(left.map(|n| n.to_string()));
+    assert_eq!(list.shown(), left.join(" "));
+}
+
+#[test]
+fn a_search_of_a_cached_list_scans_no_stored_rows() {
+    let budget = Some(RowBudget::new(1 << 30));
+    let engine = Arc::new(CountingEngine(Memory::new(), Mutex::default(), budget));
+    let mut list = Holder::on(engine.clone(), List, 1);
+    // Many items end like the ones that are removed.
+    let items = || (0..4_000).map(|n| n % 1_500);
+    list.push(Side::Last, items());
+    for (item, from) in [(7, Side::First), (99, Side::Last), (1_499, Side::Last)] {
+        let write = OrderedWrite::RemoveEqual {
+            item: item.to_string().into(),
+            from,
+            count: u64::MAX,
+            skip: 0,
+        };
+        let calls = engine.during(|| drop(list.write(write)));
+        assert_eq!(calls.scans, 0, "{calls:?}");
+    }
+    let left = items().filter(|n| ![7, 99, 1_499].contains(n));
     let left = Vec::from_iter(left.map(|n| n.to_string()));
     assert_eq!(list.shown(), left.join(" "));
 }

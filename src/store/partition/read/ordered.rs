@@ -16,10 +16,10 @@ use crate::{InjectedFault, StoreError};
 const SWEPT_ROWS_MAX: u64 = 2 << 20;
 
 /// Scanning this many cached rows takes less time than reading one row from the engine.
-const SWEPT_PER_READ: u64 = 8;
+const SWEPT_PER_READ: u64 = 16;
 
-/// The most matches for which the scan of cached rows is used. With more, one scan per match would
-/// take longer than reading the list.
+/// The most matches for which the scan of cached rows is used. With more, a search that wants only the
+/// next match would scan too often.
 const HOLDERS_MAX: usize = 8;
 
 /// The visible elements of a list or a sorted set, by their *sort keys*: the position of an item,
@@ -120,31 +120,37 @@ impl OrderedView<'_> {
         partition.table.told(found)
     }
 
-    /// The first of `ranks` whose item may have this value, judged by one scan of the cached rows.
-    pub fn skip_to(
+    /// The sorted ranks among `ranks` whose items may have this value, found by one scan of the cached
+    /// rows. None if the scan cannot tell, or takes longer than `reads` rows from the engine.
+    pub fn find_cached(
         &self,
         is_reversed: bool,
         ranks: Range<u64>,
         value: &[u8],
-    ) -> Result<u64, StoreError> {
-        let (table, Range { mut start, mut end }) = (&self.partition.table, ranks);
-        let is_worth =
-            table.totals().rows <= SWEPT_ROWS_MAX.min(end.saturating_sub(start) * SWEPT_PER_READ);
-        let names = self.rows_at(is_reversed, start..end)?.filter(|_| is_worth);
+        reads: u64,
+    ) -> Result<Option<Vec<u64>>, StoreError> {
+        let table = &self.partition.table;
+        if table.totals().rows > SWEPT_ROWS_MAX.min(reads.saturating_mul(SWEPT_PER_READ)) {
+            return Ok(None);
+        }
+        let names = self.rows_at(is_reversed, ranks.clone())?;
         let Some(holders) = names.and_then(|names| table.holders(&names, value, HOLDERS_MAX))
         else {
-            return Ok(start);
+            return Ok(None);
         };
-        while start < end {
-            let middle = start.midpoint(end);
-            match self.rows_at(is_reversed, start..middle + 1)? {
-                Some(names) if !holders.iter().any(|name| names.contains(name)) => {
-                    start = middle + 1
-                }
-                _ => end = middle,
-            }
+        let (count, position_at) = (self.count()?, self.row(&[]).len());
+        let mut found = Vec::with_capacity(holders.len());
+        for name in holders {
+            let rank = self.rank(name.get(position_at..).unwrap_or_default())?;
+            found.push(match is_reversed {
+                true => count.saturating_sub(rank + 1),
+                false => rank,
+            });
         }
-        Ok(start)
+        found.retain(|rank| ranks.contains(rank));
+        found.sort_unstable();
+        found.dedup();
+        Ok(Some(found))
     }
 
     /// The rows among which the items of a list with these ranks are stored.

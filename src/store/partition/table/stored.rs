@@ -14,7 +14,7 @@ use super::RowTable;
 use super::collections::{KnownRecord, LOADED_AT_ONCE};
 use crate::derived::Index;
 use crate::elements::CollectionStats;
-use crate::engine::{EngineError, Reader};
+use crate::engine::{EngineError, Reader, has_value};
 use crate::error::StoreError;
 use crate::maps::{PackedRow, RowSample};
 use crate::order::OrderRecord;
@@ -38,7 +38,7 @@ impl RowTable {
         cached.or_else(|| self.stored().sample(self.id, from, count))
     }
 
-    /// All rows among `names` that may have this value, if all rows are cached and at most `count` do.
+    /// All rows among `names` that have this value, if all rows are cached and at most `count` do.
     pub(crate) fn holders(
         &self,
         names: &RangeInclusive<Bytes>,
@@ -47,10 +47,11 @@ impl RowTable {
     ) -> Option<Vec<Bytes>> {
         let mut found = {
             let cache = self.cache.lock();
-            let own = cache
-                .all()?
-                .holders(value)
-                .filter(|name| (&names.start()[..]..=names.end()).contains(name));
+            let own = cache.all()?.holders(value).filter(|row| {
+                (&names.start()[..]..=names.end()).contains(&row.key())
+                    && cache.unpack(row).is_some_and(|row| has_value(&row, value))
+            });
+            let own = own.map(PackedRow::key);
             Vec::from_iter(own.take(count + 1).map(Bytes::copy_from_slice))
         };
         // The overlay is read after the cache, because a commit preserves a row in the overlay
