@@ -1,5 +1,7 @@
 //! Some of the elements of a key: page by page, or at random.
 
+use std::collections::HashSet;
+
 use netdb_core::object::CollectionKind;
 use netdb_node::request::{CollectionRead, Reply, Request};
 use netdb_resp::{ARG_OVERHEAD_BYTES, Value, double_text};
@@ -18,9 +20,12 @@ use crate::refusal::bail;
 use crate::report::array;
 use crate::rows::{COUNT_OPTION, CURSOR, CommandResult, KEY, MATCH};
 
-/// Most elements that an owner of the key samples at random. Each sample reads neighbouring
-/// elements, so for more, all elements are read and this node chooses among them.
+/// Most elements that an owner of the key samples in one request. Each sample reads neighbouring
+/// elements.
 const CHOSEN_THERE_MAX: usize = 64;
+
+/// Choosing one random element takes about as long as reading so many in their order.
+const READS_PER_CHOICE: u64 = 32;
 
 const NOVALUES: Arg = Arg::switch("NOVALUES");
 
@@ -132,17 +137,55 @@ async fn chosen(worker: &Worker, collection: Collection, count: i64) -> Result<E
     if count < 0 {
         return repeated(worker, collection, wanted).await;
     }
-    if wanted <= CHOSEN_THERE_MAX {
-        let chosen = sample(worker, &collection, wanted).await?;
-        if chosen.len() == wanted {
-            return Ok(chosen);
-        }
+    if (wanted <= CHOSEN_THERE_MAX || is_sparse(worker, &collection, wanted).await?)
+        && let Some(chosen) = sample_in_parts(worker, &collection, wanted).await?
+    {
+        return Ok(chosen);
     }
     let mut elements = all(worker, collection).await?;
     if wanted < elements.len() {
         elements = elements.sample(&mut rand::rng(), wanted).cloned().collect();
     }
     Ok(elements)
+}
+
+/// Whether choosing `wanted` elements takes less time than reading all.
+async fn is_sparse(
+    worker: &Worker,
+    collection: &Collection,
+    wanted: usize,
+) -> Result<bool, Failure> {
+    Ok(collection.length(worker).await? / READS_PER_CHOICE >= wanted as u64)
+}
+
+/// Lets an owner of the key choose `wanted` elements, each once. None if the key has too few, or if they
+/// are long.
+async fn sample_in_parts(
+    worker: &Worker,
+    collection: &Collection,
+    wanted: usize,
+) -> Result<Option<Elements>, Failure> {
+    let (mut chosen, mut names) = (Elements::new(), HashSet::new());
+    // In a sparse sample few elements come twice. The bound is for a key that shrinks meanwhile.
+    for _ in 0..2 * wanted.div_ceil(CHOSEN_THERE_MAX) + 2 {
+        let count = CHOSEN_THERE_MAX.min(wanted - chosen.len());
+        let part = sample(worker, collection, count).await?;
+        if part.len() != count {
+            break;
+        }
+        for (name, value) in part {
+            if names.insert(name.clone()) {
+                worker.memory().take(name.len() + value.len())?;
+                chosen.push((name, value));
+            }
+        }
+        if chosen.len() == wanted {
+            return Ok(Some(chosen));
+        }
+        worker.memory().ready().await?;
+        tokio::task::yield_now().await;
+    }
+    Ok(None)
 }
 
 /// Lets an owner of the key choose `count` elements. The owner returns fewer if there are no more,
@@ -171,6 +214,12 @@ async fn repeated(
             for _ in 0..wanted {
                 chosen.extend(sample(worker, &collection, 1).await?);
             }
+            return Ok(chosen);
+        }
+        // Repetitions are allowed, not required, and would be rare in a sparse sample.
+        if is_sparse(worker, &collection, wanted).await?
+            && let Some(chosen) = sample_in_parts(worker, &collection, wanted).await?
+        {
             return Ok(chosen);
         }
         among = all(worker, collection).await?;

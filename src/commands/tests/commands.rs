@@ -448,6 +448,23 @@ async fn values_of_many_keys() {
 }
 
 #[tokio::test]
+async fn a_hundred_random_members_of_many_are_chosen_without_reading_all() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    let members = String::from_iter((0..4_000).map(|n| format!(" {n}")));
+    peer.call(&format!("SADD s{members}")).await;
+    for (count, chosen, is_sparse) in [(100, 100, true), (-100, 100, true), (4_001, 4_000, false)] {
+        server.late.pages.store(0, Ordering::Relaxed);
+        let Value::Array(members) = peer.call(&format!("SRANDMEMBER s {count}")).await else {
+            panic!("{count}");
+        };
+        let distinct = std::collections::BTreeSet::from_iter(members.iter().map(Value::as_bytes));
+        assert_eq!((members.len(), distinct.len()), (chosen, chosen));
+        assert_eq!(server.late.pages.load(Ordering::Relaxed) <= 1, is_sparse);
+    }
+}
+
+#[tokio::test]
 async fn a_client_kills_others_by_what_they_are() {
     let server = Server::with_defaults().await;
     let mut peer = server.connect().await;

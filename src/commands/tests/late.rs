@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use netdb_core::placement::PartitionId;
-use netdb_node::request::{CollectionWrite, Reply, Request, RequestError};
+use netdb_node::request::{CollectionRead, CollectionWrite, Reply, Request, RequestError};
 use netdb_runtime::{RequestBatch, StandIn, Submitted};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -29,6 +29,8 @@ pub(super) struct Late {
     pub(super) is_sharded: AtomicBool,
     /// How many values were read.
     pub(super) gets: AtomicUsize,
+    /// How many pages of collections were read.
+    pub(super) pages: AtomicUsize,
     /// Steps of backups and restores, and clients whose transfers were dropped.
     pub(super) transfers: Mutex<Vec<TransferRequest>>,
     pub(super) forgotten: watch::Sender<Vec<u64>>,
@@ -49,6 +51,7 @@ impl Late {
             keeps_order: AtomicBool::new(false),
             is_sharded: AtomicBool::new(false),
             gets: AtomicUsize::new(0),
+            pages: AtomicUsize::new(0),
             transfers: Mutex::default(),
             forgotten: watch::Sender::new(Vec::new()),
             unreleased: AtomicUsize::new(0),
@@ -136,6 +139,8 @@ impl StandIn for Late {
         let key = request.key().map_or(&b""[..], |key| key);
         let is_read = matches!(request, Request::Get { .. } | Request::Find { .. });
         self.gets.fetch_add(is_read.into(), Ordering::Relaxed);
+        let is_page = matches!(request, Request::Ask { ask, .. } if matches!(ask, CollectionRead::Page { .. }));
+        self.pages.fetch_add(is_page.into(), Ordering::Relaxed);
         let is_report = matches!(
             request,
             Request::Alter {
