@@ -15,7 +15,7 @@ use bytes::Bytes;
 use netdb_core::object::{CollectionKind, IN_ORDER_MAX, Score};
 use netdb_node::request::{
     CollectionRead, CollectionResult, CollectionWrite, ELEMENTS_MAX, KEYS_BYTES_MAX, NAMED_MAX,
-    Reply, Request,
+    Reply, Request, Side, Stretch,
 };
 use netdb_resp::{Protocol, Value, parse_i64};
 use netdb_server::data_types::DataType;
@@ -318,7 +318,7 @@ where
 pub(crate) struct Pages<'a> {
     worker: &'a Worker,
     collection: Collection,
-    /// The hash at which the next page begins, if there is one.
+    /// The hash or the index at which the next page begins, if there is one.
     from: Option<u64>,
 }
 
@@ -346,9 +346,19 @@ impl<'a> Pages<'a> {
         } else {
             PAGE_ELEMENTS
         };
-        let ask = move || collection.ask(worker, CollectionRead::Page { from, count });
-        let (page, next) = page_within(worker.memory(), ask).await?;
-        self.from = next;
+        // In a turn no rank shifts, and the order of a sorted set is read without its rows.
+        let is_by_rank = collection.kind == CollectionKind::SortedSet && worker.node().is_in_turn();
+        let read = move || match is_by_rank {
+            true => CollectionRead::Range {
+                stretch: Stretch::ALL,
+                from: Side::First,
+                skip: from,
+                count: count as u64,
+            },
+            false => CollectionRead::Page { from, count },
+        };
+        let (page, next) = page_within(worker.memory(), || collection.ask(worker, read())).await?;
+        self.from = next.or((is_by_rank && page.len() == count).then(|| from + count as u64));
         Ok(Some(page))
     }
 

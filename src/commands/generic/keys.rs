@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
+use netdb_core::object::CollectionKind;
 use netdb_node::change::{Deadline, OnlyIf};
-use netdb_node::request::{ELEMENTS_MAX, Reply, Request};
+use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Reply, Request, Stretch};
 use netdb_resp::Value;
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
@@ -206,6 +207,16 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
                 (!worker.node().is_in_turn()).then_some(context),
             );
             worker.run_part(Request::Delete { key, context }).await?;
+        }
+        // Nothing can have been added since the copy. A deletion would also take the claimed items.
+        Carried::Elements(source, _)
+            if matches!(
+                source.kind,
+                CollectionKind::List | CollectionKind::SortedSet
+            ) && worker.node().is_in_turn() =>
+        {
+            let all = OrderedWrite::RemoveIn(Stretch::ALL);
+            source.run_write(worker, all).await?;
         }
         Carried::Elements(source, elements) => {
             for some in elements.chunks(ELEMENTS_MAX) {
