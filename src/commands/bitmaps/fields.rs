@@ -3,10 +3,10 @@
 use bytes::{Buf, Bytes};
 use netdb_core::object::{BitAction, BitField, BitOverflow, BitStep};
 use netdb_node::change::Change;
-use netdb_node::request::Request;
+use netdb_node::request::{ELEMENTS_MAX, Request};
 use netdb_resp::{Value, parse_i64};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Pipelining, Spec};
 
 use crate::options::{OptionReader, meaning};
 use crate::refusal::bail;
@@ -42,6 +42,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("3.2.0")
         .summary("Reads, sets and adds to integers of any width within a value.")
         .access(&[&["RW", "access", "update", "variable_flags"]])
+        .pipelined(bitfield_pipelining)
         .run_in_batch(|context, args| run(context, args.take(1), steps(args)?, Value::Array)),
     BASE.command("bitfield_ro", READ_FAST)
         .args(&[KEY, GET.optional().multiple()])
@@ -56,8 +57,19 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, OFFSET, NUMBER])
         .summary("Sets or clears one bit of a value, and returns what it was.")
         .access(&[READ_AND_WRITE])
+        .pipelined(|_| Pipelining::Short)
         .run_in_batch(one_bit),
 ];
+
+/// A `BITFIELD` that writes is one decision, and answers with a number for each step.
+fn bitfield_pipelining(args: &Args) -> Pipelining {
+    let writes = |at| args.is(at, "set") || args.is(at, "incrby");
+    if args.len() <= ELEMENTS_MAX && (2..args.len()).any(writes) {
+        Pipelining::Short
+    } else {
+        Pipelining::Waits
+    }
+}
 
 /// The number of a bit, given in units of `width` bits.
 fn offset(text: &[u8], width: u8) -> Result<u32, Failure> {

@@ -67,6 +67,16 @@ async fn nothing_follows_a_command_that_may_take_more_steps() {
 }
 
 #[tokio::test]
+async fn writes_of_bits_and_of_the_expiry_of_fields_travel_together() {
+    let lines = "HSET h f v\nSETBIT b 7 1\nBITFIELD b INCRBY u8 0 1\nHEXPIRE h 100 FIELDS 1 f\n\
+                 HGETEX h PERSIST FIELDS 1 f\nHSETEX h FIELDS 1 f w\nHGETDEL h FIELDS 1 f\n\
+                 BITFIELD b GET u8 0\n";
+    let replies = ":1\r\n:0\r\n*1\r\n:2\r\n*1\r\n:1\r\n*1\r\n$1\r\nv\r\n:1\r\n*1\r\n$1\r\nw\r\n\
+                   *1\r\n:2\r\n";
+    expect_runs(lines, &[6], replies).await;
+}
+
+#[tokio::test]
 async fn transactions_travel_with_each_other_and_with_decisions() {
     let (server, mut peer) = ordered().await;
     let lines = "INCR n\nMULTI\nINCR n\nINCR k\nGET none\nEXEC\nMULTI\nRPOP q\nEXEC\nINCR n\n\

@@ -12,7 +12,7 @@ use netdb_node::request::{
 use netdb_resp::{Value, pairs};
 use netdb_runtime::Handle;
 use netdb_server::failure::{Failure, quoted};
-use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Outcome, Pipelining, Spec};
 
 use super::fields::{self, DATA, FIELD, hash};
 use crate::elements::arguments::positive;
@@ -34,7 +34,9 @@ const BASE: Spec = fields::BASE.since("7.4.0");
 const COUNT: Arg = Arg::new("numfields", "integer");
 const FIELDS: Arg = Arg::block("fields", &[COUNT, FIELD.multiple()]).token("FIELDS");
 
-const RETIMING: Spec = BASE.access(&[UPDATE]);
+const RETIMING: Spec = BASE
+    .access(&[UPDATE])
+    .pipelined(|args| unless_long(args, Pipelining::Short));
 
 const ASKING: Spec = BASE.args(&[KEY, FIELDS]).several_reads_if(names_many);
 
@@ -89,6 +91,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Returns the values of fields and deletes them.")
         .access(&[TAKE])
         .atomic_if(is_long)
+        .pipelined(|args| unless_long(args, Pipelining::Long))
         .run_in_batch(|context, args| {
             let fields = only_fields(args)?;
             Retiming::reading(Some(Deadline::PASSED)).run(context, args.take(1), fields)
@@ -99,6 +102,10 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("8.0.0")
         .summary("Returns the values of fields, and may set or remove their expiry.")
         .access(&[READ_AND_WRITE])
+        .pipelined(|args| match only_reads(args) {
+            true => Pipelining::Waits,
+            false => unless_long(args, Pipelining::Long),
+        })
         .run_in_batch(hgetex),
     RETIMING
         .command("hsetex", ADD_FAST)
@@ -111,12 +118,22 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("8.0.0")
         .summary("Sets the values of fields together with their expiry.")
         .atomic_if(is_long)
+        .pipelined(|_| Pipelining::PLAIN)
         .run_in_batch(hsetex),
 ];
 
 /// Whether a command may take several requests.
 fn is_long(args: &Args) -> bool {
     args.len() > ELEMENTS_MAX || args.all().iter().map(Bytes::len).sum::<usize>() > KEYS_BYTES_MAX
+}
+
+/// The pipelining of a decision about fields: `of_one` if it is one request.
+fn unless_long(args: &Args, of_one: Pipelining) -> Pipelining {
+    if is_long(args) {
+        Pipelining::Waits
+    } else {
+        of_one
+    }
 }
 
 /// Whether an `HGETEX` has nothing but its fields.
