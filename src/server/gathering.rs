@@ -1,7 +1,8 @@
 //! Calls of one command that follow a pending one in a pipeline, and share the work on their keys.
 //!
-//! A command that reads a value, changes it and writes it back keeps the next command waiting. Calls that
-//! are *gathered* meanwhile are read, changed and written once for each key. A burst bounds their number.
+//! A command that reads a value, changes it and writes it back keeps the next command waiting. The first
+//! call for each key begins at once. Later calls are *gathered*, and are read, changed and written once for
+//! each key. A burst bounds their number.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -28,6 +29,12 @@ struct GatheredCalls {
 }
 
 impl GatheredCalls {
+    /// Returns whether the key had no call yet.
+    fn add_key(&self, key: &Bytes) -> bool {
+        let mut by_key = self.by_key.lock();
+        !by_key.contains_key(key) && by_key.insert(key.clone(), CallsOfKey::default()).is_none()
+    }
+
     fn with<T>(&self, key: &Bytes, work: impl FnOnce(&mut CallsOfKey) -> T) -> T {
         work(self.by_key.lock().entry(key.clone()).or_default())
     }
@@ -54,15 +61,18 @@ impl CallGathering {
     where
         F: Future<Output = Result<Vec<Value>, Failure>> + Send + 'static,
     {
-        let Some(calls) = self.0.upgrade().filter(|calls| calls.command == command) else {
+        let pending = self.0.upgrade().filter(|calls| calls.command == command);
+        let calls = pending.unwrap_or_else(|| {
             let by_key = Mutex::default();
-            let calls = Arc::new(GatheredCalls { command, by_key });
-            self.0 = Arc::downgrade(&calls);
+            Arc::new(GatheredCalls { command, by_key })
+        });
+        self.0 = Arc::downgrade(&calls);
+        if calls.add_key(&key) {
             return Outcome::begin(async move {
                 let _pending = calls;
                 Ok(work(key, vec![rest]).await?.pop().unwrap_or(Value::Null))
             });
-        };
+        }
         calls.with(&key, |own| own.waiting.push(rest));
         Outcome::work(async move {
             let waiting = calls.with(&key, |own| std::mem::take(&mut own.waiting));

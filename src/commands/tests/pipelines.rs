@@ -77,6 +77,12 @@ async fn writes_of_bits_and_of_the_expiry_of_fields_travel_together() {
 }
 
 #[tokio::test]
+async fn the_first_pfadd_of_each_key_travels_at_once() {
+    let lines = "PFADD a x\nPFADD b x\nPFADD a y\nPFADD c x\nPFADD a y\nPFCOUNT a\n";
+    expect_runs(lines, &[3, 1], ":1\r\n:1\r\n:1\r\n:1\r\n:0\r\n:2\r\n").await;
+}
+
+#[tokio::test]
 async fn transactions_travel_with_each_other_and_with_decisions() {
     let (server, mut peer) = ordered().await;
     let lines = "INCR n\nMULTI\nINCR n\nINCR k\nGET none\nEXEC\nMULTI\nRPOP q\nEXEC\nINCR n\n\
