@@ -45,6 +45,10 @@ TYPES = {
         "SET K N", "SADD K a", "KEYS K", "SSCAN K 0", "TOUCH K L", "UNLINK K", "MOVE K 1", "SELECT 1; DEL K; SELECT 0",
         "EXPIREAT K FAR; EXPIRETIME K", "RENAMENX K L", "OBJECT REFCOUNT K", "PUBLISH K N"],
     "sketch": ["PFADD K N", "PFADD L N N", "PFCOUNT K", "PFCOUNT K L", "PFMERGE K L"],
+    "capped": [
+        "LPUSH K N; LTRIM K 0 3; RPUSH L N; LTRIM L -3 -1", "LREM K 0 N; LPUSH K N; EXPIRE K 5000", "LSET K 0 N", "RPOP K 2",
+        "LINSERT L BEFORE N N", "LRANGE K 0 -1", "LRANGE L 0 -1"],
+    "bits": ["SETBIT K N 1", "SETBIT L N 1", "BITFIELD K INCRBY u8 N 1", "BITFIELD K GET u8 N", "BITOP OR K K L", "BITCOUNT K"],
     "long string": ["SET K LONG", "SET K N", "APPEND K N", "SETRANGE K N E", "SETBIT K N 1", "STRLEN K", "GETRANGE K 0 5", "BITCOUNT K"],
     "large set": ["SADD K MANY", "SADD K N", "SREM K N", "SCARD K", "SISMEMBER K N", "SMOVE K L N", "SET K N", "SET K N NX", "EXPIRE K 0"],
 }

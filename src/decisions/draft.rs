@@ -29,6 +29,11 @@ const EXPIRED_MAX_MS: u64 = MAX_DRIFT_MS / 2;
 /// small writes a second, as on a slow and busy machine.
 const BYTES_PER_EARNED_SECOND: usize = 1024 * 1024;
 
+/// A turn is long after so many requests or written rows. Either takes some milliseconds as a rule, for
+/// which the decisions of other clients wait.
+const LONG_REQUESTS: usize = 128;
+const LONG_ROWS: usize = 1_024;
+
 /// The private state of a turn.
 pub struct Draft {
     turn: u64,
@@ -55,6 +60,7 @@ pub struct Draft {
     limits: TurnLimits,
     bytes: usize,
     writes: usize,
+    requests: usize,
     is_spread: bool,
     is_discarded: bool,
     is_repeated: bool,
@@ -95,6 +101,7 @@ impl Draft {
             limits: TurnLimits::LEAST,
             bytes: 0,
             writes: 0,
+            requests: 0,
             is_spread: false,
             is_discarded: false,
             is_repeated: false,
@@ -121,6 +128,11 @@ impl Draft {
     /// The approximate size of the program's writes, in bytes.
     pub fn written_bytes(&self) -> usize {
         self.bytes
+    }
+
+    /// Whether the program has done so much that work which can wait belongs in another turn.
+    pub fn is_long(&self) -> bool {
+        self.requests >= LONG_REQUESTS || self.writes >= LONG_ROWS
     }
 
     /// The extra time that the turn gets for its writes, so that a large script is not taken for an
@@ -310,6 +322,7 @@ impl Draft {
             request,
         );
         let after = draft.drafted_size();
+        self.requests += 1;
         self.writes += after.0 - before.0;
         self.bytes += after.1 - before.1;
         if self.bytes > self.limits.written_bytes {

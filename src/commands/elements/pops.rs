@@ -134,7 +134,7 @@ pub(crate) fn pop_count(args: &Args) -> Result<Option<u64>, Failure> {
 pub(crate) fn pop_pipelining(args: &Args) -> Pipelining {
     match pop_count(args) {
         Ok(None | Some(1)) => Pipelining::Long,
-        Ok(Some(2..)) => Pipelining::Last,
+        Ok(Some(2..)) => Pipelining::Pops,
         Ok(Some(0)) | Err(_) => Pipelining::Waits,
     }
 }

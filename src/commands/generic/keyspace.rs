@@ -36,7 +36,7 @@ const DEL: Spec = OF_KEYS
     .access(&[DELETE])
     .pipelined(|args| match args.len() {
         2 => Pipelining::PLAIN,
-        _ => Pipelining::Waits,
+        _ => Pipelining::Coalesces,
     })
     .run_in_batch(|context, args| context.delete_at_one_time(args, |replies| count_yes(&replies)));
 const EXISTS: Spec = OF_KEYS

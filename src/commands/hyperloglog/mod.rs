@@ -19,7 +19,7 @@ use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
 use netdb_server::primary::LaterProgram;
-use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Spec, Worker};
+use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Pipelining, Spec, Worker};
 
 use self::registers::{Registers, is_counted_in, is_sparse};
 use crate::rows::{ADD, ADD_FAST, CommandResult, INSERT, KEY, READ, READ_VALUE, flags};
@@ -36,6 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, Arg::new("element", "string").optional().multiple()])
         .summary("Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.")
         .access(&[INSERT])
+        .pipelined(|_| Pipelining::Coalesces)
         .run(add),
     BASE.command("pfcount", READ)
         .access(&[&["RW", "access"]])

@@ -60,10 +60,59 @@ async fn a_plain_write_waits_if_it_is_long_or_one_of_many_or_behind_a_script() {
 }
 
 #[tokio::test]
-async fn nothing_follows_a_command_that_may_take_more_steps() {
-    let lines = "INCR n\nLPOP q 2\nINCR n\nRENAME n m\nINCR m\n";
-    let replies = ":1\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n:2\r\n+OK\r\n:3\r\n";
-    expect_runs(lines, &[2, 2, 1], replies).await;
+async fn short_writes_behind_a_command_that_may_take_more_steps_share_one_turn() {
+    let lines = "INCR n\nLPOP q 2\nINCR n\nRENAME n m\nINCR k\nSET n 5\nLTRIM q 1 0\nMGET n m\n";
+    let replies = ":1\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n:2\r\n+OK\r\n\
+                   -ERR value is not an integer or out of range\r\n+OK\r\n+OK\r\n\
+                   *2\r\n$1\r\n5\r\n$1\r\n2\r\n";
+    expect_runs(lines, &[2, 1], replies).await;
+}
+
+#[tokio::test]
+async fn a_pop_is_not_coalesced_because_its_items_must_be_claimed() {
+    let lines = "LTRIM q 0 9\nRPOP q\nLTRIM q 0 9\nLPOP q 2\n";
+    let replies = "+OK\r\n$1\r\nc\r\n+OK\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n";
+    expect_runs(lines, &[1, 2, 1], replies).await;
+}
+
+#[tokio::test]
+async fn a_long_turn_leaves_the_later_coalesced_calls_to_the_next_one() {
+    let (server, mut peer) = ordered().await;
+    let members = String::from_iter((0..2_000).map(|n| format!(" {n}")));
+    peer.expect(&format!("SADD s{members}\n"), ":2000\r\n")
+        .await;
+    let lines = "LTRIM q 0 9\nINCR n\nSUNIONSTORE t s\nINCR n\nSUNIONSTORE u t\nINCR n\n";
+    let replies = "+OK\r\n:1\r\n:2000\r\n:2\r\n:2000\r\n:3\r\n";
+    expect_runs_of(&server, &mut peer, lines, &[1, 1, 1, 1], replies).await;
+}
+
+#[tokio::test]
+async fn coalesced_calls_run_one_by_one_if_the_primary_refuses_their_program() {
+    let lines = "LTRIM q 0 9\nINCR n\nRENAME k k-bulk\nINCR n\nGET k-bulk\n";
+    let replies = "+OK\r\n:1\r\n+OK\r\n:2\r\n$3\r\nold\r\n";
+    expect_runs(lines, &[1; 5], replies).await;
+}
+
+#[tokio::test]
+async fn coalesced_calls_all_fail_if_their_answer_is_lost() {
+    let (server, mut peer) = ordered().await;
+    peer.send(b"LTRIM q 0 9\r\nINCR n\r\nINCR n\r\nGET n\r\n")
+        .await;
+    server.late.decide(1).await;
+    server.late.wait_for(1).await;
+    server.late.lose();
+    assert_eq!(peer.receive().await, Some(Value::ok()));
+    for _ in 0..2 {
+        let reply = peer.receive().await;
+        assert!(format!("{reply:?}").contains("TIMEOUT"), "{reply:?}");
+    }
+    assert_eq!(peer.receive().await, Some(Value::Null));
+}
+
+#[tokio::test]
+async fn a_write_that_would_wait_for_a_decision_is_coalesced() {
+    let lines = "INCR n\nPFADD h a\nEXPIRE h 100\nDEL k n\nINCR n\nPFCOUNT h\n";
+    expect_runs(lines, &[1, 1], ":1\r\n:1\r\n:1\r\n:2\r\n:1\r\n:1\r\n").await;
 }
 
 #[tokio::test]

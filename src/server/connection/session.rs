@@ -15,6 +15,7 @@ use crate::access::identity::{Principal, UNSURE};
 use crate::access::turn_refusals::TurnRefusals;
 use crate::gathering::CallGathering;
 use crate::monitoring::Called;
+use crate::primary::coalescing::Coalescing;
 use crate::primary::outbox::ItemOutbox;
 use crate::primary::pipeline::PipelinedCall;
 use crate::pubsub::audience::{PendingAudience, SharedAudiences};
@@ -78,6 +79,8 @@ pub struct Session {
     /// The next command, if it has been admitted behind pending decisions. It must then begin as a
     /// decision, whatever has changed since.
     pub admitted: Option<PipelinedCall>,
+    /// The pending calls that go to the primary as one program.
+    pub coalescing: Coalescing,
     /// The pending calls that later calls of the same command can join, as `PFADD`s do.
     pub gathering: CallGathering,
     /// Counts the memory of answers from primaries until the connection counts them as output.
@@ -146,6 +149,7 @@ impl Session {
             called: None,
             pipelined: None,
             admitted: None,
+            coalescing: Coalescing::default(),
             gathering: CallGathering::default(),
             answers: AnswerAccount::default(),
             consistency: None,

@@ -8,6 +8,7 @@ use netdb_node::request::StreamWait;
 use tokio::time::Instant;
 
 use super::blocking::{Attempt, block, check_awaited};
+use super::coalescing::Coalescing;
 use super::moves::BlockedMove;
 use super::pipeline::PipelinedCall;
 use super::program::{TurnProgram, may_work_in_steps, stored_keys};
@@ -24,6 +25,10 @@ pub(crate) fn attempt(
     row: &'static Spec,
     args: &mut Args,
 ) -> Result<Outcome, Failure> {
+    if let Some(call) = context.session.admitted.take_if(|call| call.is_coalesced()) {
+        context.session.pipelined = Some(call);
+        return Ok(Coalescing::add(context, row, args));
+    }
     let is_program = row.is_program_in(context, args);
     if (is_program || row.pipelining.is_some()) && !context.session.transaction.is_running() {
         let admitted = context.session.admitted.take();

@@ -4,9 +4,11 @@
 //! (`dispatch`). There the ordinary command code runs it in a `turn`, on a draft of the data. A
 //! blocking command waits until the primary calls it (`blocking`), and popped items count as handed
 //! out only when their reply is written (`outbox`). A push is answered after the `moves` that waited
-//! for it. Decisions that follow each other on a connection are under way together (`pipeline`).
+//! for it. Decisions that follow each other on a connection are under way together (`pipeline`), or
+//! run in one turn (`coalescing`).
 
 pub mod blocking;
+pub(super) mod coalescing;
 pub(super) mod dispatch;
 pub(super) mod moves;
 pub(super) mod outbox;

@@ -8,6 +8,9 @@
 //! A plain write would have to wait for the decisions before it, and then take its own round trip. So a
 //! short one becomes a decision too, and travels with them.
 //!
+//! No request follows a call that may take further steps. Short writes behind such a call are
+//! [coalesced](super::coalescing) instead.
+//!
 //! `MULTI`, the queued commands and `EXEC` do not wait either. A transaction is one such request if
 //! nothing of it is left to this node (`transaction::remote`); otherwise later commands wait for it.
 //!
@@ -47,9 +50,9 @@ const PLAIN_BYTES_MAX: usize = 16 * 1024;
 /// decisions may make its key too large to be replaced in one step, or may need several steps themselves.
 const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
 
-/// Most elements of a key whose new expiry time is a decision. If that time has passed when the primary
-/// runs it, the elements must be deleted in one step.
-const EXPIRING_ELEMENTS_MAX: u64 = 8_192;
+/// Most elements of a key whose deletion is coalesced, or whose new expiry time is a decision. If that time
+/// has passed when the primary runs it, the elements must be deleted in one step.
+const DELETED_ELEMENTS_MAX: u64 = 8_192;
 
 /// A call that need not wait for earlier decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +64,7 @@ pub struct PipelinedCall {
     partition: PartitionId,
     /// The size of the arguments; the largest number for a program, which may write anything.
     bytes: usize,
+    is_coalesced: bool,
 }
 
 impl PipelinedCall {
@@ -74,16 +78,15 @@ impl PipelinedCall {
         pending: Option<&DecisionPipeline>,
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
-        let session = &*context.session;
         let waits = match pipelining {
-            Pipelining::Waits | Pipelining::WaitsForAll => true,
+            Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Coalesces => true,
             Pipelining::Plain(PlainWrite::Other) => pending.is_none(),
             Pipelining::Plain(PlainWrite::Push) => {
                 pending.is_none() && !context.node.requests().is_sharded()
             }
             _ => false,
         };
-        if waits || session.is_scripted || context.node.is_in_turn() {
+        if waits || context.session.is_scripted || context.node.is_in_turn() {
             return None;
         }
         let goes_at_once = if is_program {
@@ -91,15 +94,7 @@ impl PipelinedCall {
         } else {
             keeps_order(context)
         };
-        let is_local = || {
-            pipelining == Pipelining::Counter
-                && context
-                    .node
-                    .requests()
-                    .counter_mode(Some(&session.causal_session))
-                    == CounterMode::Local
-        };
-        if !goes_at_once || is_local() {
+        if !goes_at_once || pipelining == Pipelining::Counter && counts_locally(context) {
             return None;
         }
         let first_key = if is_program {
@@ -129,7 +124,65 @@ impl PipelinedCall {
             } else {
                 size_of_call(args)
             },
+            is_coalesced: false,
         })
+    }
+
+    /// Describes a call that is to be coalesced behind the `pending` decisions; none if it must wait for them.
+    fn coalesced(
+        context: &Context<'_>,
+        row: &Spec,
+        args: &Args,
+        pending: &DecisionPipeline,
+    ) -> Option<Self> {
+        if !is_short(args)
+            || row.lane.is_some()
+            || context.session.tracked.is_some()
+            || context.events().are_told()
+            || !may_send_program(context)
+        {
+            return None;
+        }
+        let (requests, keys) = (context.node.requests(), stored_keys(context, row, args));
+        let is_program = row.is_program_in(context, args);
+        // A turn deletes elements one by one, where a plain write deletes a range.
+        let is_small = |key: &Bytes| {
+            let contents = context.contents(partition_of(context, Some(key)), key);
+            contents.is_some_and(|key| key.elements <= DELETED_ELEMENTS_MAX)
+        };
+        let deletes_few =
+            || !matches!(row.group, "generic" | "string") || keys.iter().all(is_small);
+        let mut pipelining = row.pipelining_of(args, is_program);
+        let is_fit = match pipelining {
+            Pipelining::Last | Pipelining::Short => true,
+            // Of the calls that may take steps, only those with a lane answer with values.
+            Pipelining::Long => is_program && row.has_steps(),
+            Pipelining::Counter => !counts_locally(context),
+            Pipelining::Plain(PlainWrite::Comparing) => true,
+            Pipelining::Plain(write) => pending.has_room_for(write) && deletes_few(),
+            Pipelining::Coalesces => pending.has_room_for(PlainWrite::Other) && deletes_few(),
+            Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Pops => false,
+        };
+        if pipelining == Pipelining::Long {
+            pipelining = Pipelining::Short;
+        }
+        let has_primary = || match is_program {
+            true => !requests.lie_apart(&keys),
+            false => requests.can_decide(&keys, context.consistency().write),
+        };
+        (is_fit && has_primary()).then_some(Self {
+            name: row.name,
+            is_program,
+            pipelining,
+            partition: partition_of(context, Some(keys.first()?)),
+            bytes: usize::MAX,
+            is_coalesced: true,
+        })
+    }
+
+    /// Whether the call waits for the earlier replies, and then shares a program with its neighbours.
+    pub(crate) fn is_coalesced(self) -> bool {
+        self.is_coalesced
     }
 
     /// Whether the call is a decision only because the pipeline has made it one.
@@ -149,6 +202,7 @@ impl PipelinedCall {
             pipelining: Pipelining::Long,
             partition: partition_of(context, keys.first()),
             bytes: usize::MAX,
+            is_coalesced: false,
         };
         let is_in_order = |last: Self| last.shares_group(context, call);
         (may_send_program(context) && pending.last.is_none_or(is_in_order)).then_some(call)
@@ -176,20 +230,28 @@ fn is_decision(
         return true;
     }
     let follows = pending.is_some_and(|pending| {
-        (write == PlainWrite::Expiry || pending.plain_in_a_row < PLAIN_IN_A_ROW_MAX)
-            && args.len() < BULK_ROWS_MIN
-            && size_of_call(args) <= PLAIN_BYTES_MAX
-            && pending.bytes <= FOLLOWED_BYTES_MAX
+        pending.has_room_for(write) && is_short(args) && pending.bytes <= FOLLOWED_BYTES_MAX
     });
     let is_due = if write == PlainWrite::Expiry {
         let is_due = |key: KeyContents| {
-            (follows || key.has_value && pending.is_none()) && key.elements <= EXPIRING_ELEMENTS_MAX
+            (follows || key.has_value && pending.is_none()) && key.elements <= DELETED_ELEMENTS_MAX
         };
         context.contents(partition, &key).is_some_and(is_due)
     } else {
         follows || write == PlainWrite::Comparing
     };
     is_due && requests.can_decide(&[key], level)
+}
+
+/// Whether a call takes less time than a round trip, as far as its arguments tell.
+fn is_short(args: &Args) -> bool {
+    args.len() < BULK_ROWS_MIN && size_of_call(args) <= PLAIN_BYTES_MAX
+}
+
+/// Whether the asked node answers the increments of this client.
+fn counts_locally(context: &Context<'_>) -> bool {
+    let session = Some(&context.session.causal_session);
+    context.node.requests().counter_mode(session) == CounterMode::Local
 }
 
 /// Whether a command could take effect before an earlier request of its connection, which this node has
@@ -272,6 +334,17 @@ impl DecisionPipeline {
         let (Some(last), Some(row)) = (self.last, row.filter(|row| row.accepts(args.len()))) else {
             return false;
         };
+        // A pending program may be a transaction, which must keep its right to run in steps.
+        let would_wait = !last.is_program
+            && !context.session.transaction.is_queueing()
+            && row.pipelining_of(args, false) == Pipelining::Coalesces;
+        if would_wait || last.is_coalesced || last.pipelining.may_take_steps() {
+            // `add` opens the pipeline again when the call has begun.
+            self.last = None;
+            let call = PipelinedCall::coalesced(context, row, args, self);
+            context.session.admitted = call.filter(|call| last.shares_group(context, *call));
+            return context.session.admitted.is_some();
+        }
         // The probe for a new key must see the decisions before it.
         if context.events().has(Events::NEW) {
             return false;
@@ -302,14 +375,19 @@ impl DecisionPipeline {
     pub(crate) fn add(&mut self, call: PipelinedCall) {
         let is_plain = matches!(
             call.pipelining,
-            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other)
+            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other) | Pipelining::Coalesces
         );
         self.plain_in_a_row = if is_plain { self.plain_in_a_row + 1 } else { 0 };
         self.bytes = self.bytes.saturating_add(call.bytes);
         self.long_count += usize::from(call.pipelining == Pipelining::Long);
         let fitting = PENDING_REPLY_BYTES_MAX / self.expected_bytes.max(1);
         let has_room = self.long_count < fitting.clamp(1, LONG_PENDING_MAX);
-        self.last = (has_room && call.pipelining != Pipelining::Last).then_some(call);
+        self.last = has_room.then_some(call);
+    }
+
+    /// Whether another write of this kind may become a decision.
+    fn has_room_for(&self, write: PlainWrite) -> bool {
+        write == PlainWrite::Expiry || self.plain_in_a_row < PLAIN_IN_A_ROW_MAX
     }
 
     /// A pending reply of so many bytes has arrived.
@@ -341,6 +419,7 @@ mod tests {
             pipelining: Pipelining::Long,
             partition: PartitionId(0),
             bytes: 0,
+            is_coalesced: false,
         };
         let mut count = 0;
         while count == 0 || pipeline.is_open() {

@@ -35,6 +35,8 @@ pub(crate) struct TurnProgram {
     /// Whether the program is a script or transaction, which cannot run in steps if its keys have
     /// different primaries.
     pub(crate) needs_together: bool,
+    /// Whether the turn ends after any command once it is long. The answer then has fewer replies.
+    pub(crate) may_end_early: bool,
     pub(crate) traced: TraceOptions,
     /// Stored keys, with the fingerprints that they must still have.
     pub(crate) watched: Vec<(Bytes, u64)>,
@@ -88,6 +90,7 @@ impl TurnProgram {
             speaks_resp3: session.protocol == Protocol::Resp3,
             events: context.events().bits(),
             needs_together,
+            may_end_early: false,
             traced: TraceOptions {
                 is_monitored: context.shared.watchers.are_there(),
                 is_tracked: session.filled_cache().is_some(),
@@ -276,6 +279,7 @@ mod tests {
             speaks_resp3: true,
             events: 5,
             needs_together: false,
+            may_end_early: true,
             traced: TraceOptions {
                 is_monitored: true,
                 is_tracked: false,
@@ -286,7 +290,7 @@ mod tests {
         };
         assert_eq!(
             codec::encode(&program).unwrap(),
-            b"\0\x0a\0\0\x01\x07\x01\x01u\x02\x10\x01\x05\0\x01\0\x01\x01\x01w\x09\x01\x01\x04PING"
+            b"\0\x0a\0\0\x01\x07\x01\x01u\x02\x10\x01\x05\0\x01\x01\0\x01\x01\x01w\x09\x01\x01\x04PING"
         );
         let replies = TurnAnswer::Replies(vec!["a".into()], vec![ScriptTrace::default()]);
         assert_eq!(codec::encode(&replies).unwrap(), b"\0\x01\x01a\x01\0\0\0");

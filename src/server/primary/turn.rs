@@ -121,6 +121,9 @@ async fn answer(
         }
         replies.push(reply);
         traces.extend(tracer.as_ref().map(|tracer| tracer.take(node)));
+        if program.may_end_early && turn.with_draft(|draft| draft.is_long()) == Some(true) {
+            break;
+        }
     }
     node.await_links().await;
     // Shorten the traces if they could make the answer too long for a message.

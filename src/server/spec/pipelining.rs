@@ -18,9 +18,14 @@ pub enum Pipelining {
     Waits,
     /// The call waits, and also for forwarded writes, because it may become a decision.
     WaitsForAll,
+    /// As [`Waits`](Self::Waits), for a write whose reply is about as long as a number. Behind pending
+    /// decisions a short call is coalesced with its neighbours.
+    Coalesces,
     /// The call does not wait, but more requests may follow its first one, so later calls wait for
-    /// it.
+    /// it. The reply is about as long as a number.
     Last,
+    /// As [`Last`](Self::Last), for a pop of several elements, whose reply may be of any length.
+    Pops,
     /// The call is one request for the primary, whose reply is about as long as a number.
     Short,
     /// `Short` if the primary answers the increments of this client, otherwise `Waits`.
@@ -40,6 +45,11 @@ pub enum Pipelining {
 impl Pipelining {
     /// A plain write that is a decision only behind other decisions.
     pub const PLAIN: Self = Self::Plain(PlainWrite::Other);
+
+    /// Whether the call may make more requests after its first one.
+    pub(crate) fn may_take_steps(self) -> bool {
+        matches!(self, Self::Last | Self::Pops)
+    }
 
     /// Whether the call may become a decision after it has begun.
     pub(crate) fn waits_for_forwarded(self) -> bool {

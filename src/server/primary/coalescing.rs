@@ -1,0 +1,136 @@
+//! Short writes that wait behind a decision of their connection, and then go to the primary as one program.
+//!
+//! No request may follow a call that [may take further steps](crate::spec::Pipelining::Last), so a pipeline
+//! of such calls would pay a round trip for each. Instead the calls behind the first one are checked and
+//! collected. When the earlier replies are there, the collected calls run in one turn. If the primary
+//! cannot run them as one, nothing has changed, and they run one by one.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::dispatch::attempt;
+use super::program::{TurnAnswer, TurnProgram, may_work_in_steps, stored_keys};
+use crate::answer::Answer;
+use crate::driver::Driver;
+use crate::failure::Failure;
+use crate::outcome::Wait;
+use crate::spec::{Args, Context, Outcome, Spec};
+
+/// Most calls in one program. A turn seldom gets further before it [is long](netdb_node::Draft::is_long).
+const CALLS_MAX: usize = 128;
+
+/// A call that has passed its checks, and has not run yet.
+#[derive(Debug)]
+struct WaitingCall {
+    row: &'static Spec,
+    args: Args,
+    /// Whether the primary has refused a program with this call.
+    runs_alone: bool,
+}
+
+/// The calls that have no reply yet, in their order. A burst bounds their number.
+struct CoalescedCalls {
+    driver: Driver,
+    /// The answers to the calls that have run.
+    answers: VecDeque<Result<Answer, Failure>>,
+    waiting: VecDeque<WaitingCall>,
+}
+
+/// The coalesced calls of a connection, for as long as one of them is pending. The work of a call takes
+/// them out while it runs: a connection runs its pending work in order, and begins no command meanwhile.
+#[derive(Debug, Default)]
+pub struct Coalescing(Weak<Mutex<Option<CoalescedCalls>>>);
+
+impl Coalescing {
+    /// Adds a call to those of its connection.
+    pub(super) fn add(context: &mut Context<'_>, row: &'static Spec, args: &mut Args) -> Outcome {
+        let shared = context.session.coalescing.0.upgrade().unwrap_or_default();
+        context.session.coalescing.0 = Arc::downgrade(&shared);
+        let call = WaitingCall {
+            row,
+            args: Args::new(args.take_from(0)),
+            runs_alone: false,
+        };
+        (shared.lock())
+            .get_or_insert_with(|| CoalescedCalls::of(context))
+            .waiting
+            .push_back(call);
+        let work = async move {
+            let mut calls = shared.lock().take().ok_or_else(unanswered)?;
+            let answer = calls.next_answer().await;
+            *shared.lock() = Some(calls);
+            answer
+        };
+        Outcome::Later(Box::pin(work), Wait::Steps)
+    }
+}
+
+impl CoalescedCalls {
+    fn of(context: &Context<'_>) -> Self {
+        let mut driver = Driver::within(context);
+        let session = driver.session_mut();
+        session.protocol = context.session.protocol;
+        // A call that runs alone must be decided as a client's call is, not as a script's.
+        session.is_scripted = false;
+        Self {
+            driver,
+            answers: VecDeque::new(),
+            waiting: VecDeque::new(),
+        }
+    }
+
+    async fn next_answer(&mut self) -> Result<Answer, Failure> {
+        let first = self.waiting.iter().take(CALLS_MAX);
+        if self.answers.is_empty()
+            && let count @ 2.. = first.take_while(|call| !call.runs_alone).count()
+        {
+            self.run_together(count).await;
+        }
+        if let Some(answer) = self.answers.pop_front() {
+            return answer;
+        }
+        let mut call = self.waiting.pop_front().ok_or_else(unanswered)?;
+        (self.driver)
+            .run(|context| attempt(context, call.row, &mut call.args))
+            .await
+    }
+
+    /// Sends the first `count` calls as one program. The primary may run only the first ones.
+    async fn run_together(&mut self, count: usize) {
+        let ran = {
+            let (context, calls) = (self.driver.context(), self.waiting.range(..count));
+            let keys = (calls.clone()).flat_map(|call| stored_keys(&context, call.row, &call.args));
+            let commands: Vec<Vec<Bytes>> = calls.map(|call| call.args.all().to_vec()).collect();
+            let program = TurnProgram {
+                may_end_early: true,
+                ..TurnProgram::of(&context, commands, false)
+            };
+            program.run(&context, keys.collect(), false)
+        };
+        match ran.await {
+            Ok(TurnAnswer::Replies(replies, _)) => {
+                let replies = replies.into_iter().take(count);
+                self.answers.extend(replies.map(Answer::received));
+            }
+            Err(error) if !may_work_in_steps(&error) && !error.is_about_length() => {
+                let failures = std::iter::repeat_n(Failure::from(error), count);
+                self.answers.extend(failures.map(Err));
+            }
+            // Nothing has changed, and the cause may lie in only one of the calls.
+            Ok(TurnAnswer::Aborted(_)) | Err(_) => {
+                for call in self.waiting.range_mut(..count) {
+                    call.runs_alone = true;
+                }
+            }
+        }
+        self.waiting.drain(..self.answers.len());
+    }
+}
+
+/// The error for work that finds no call of its own, because earlier work was dropped halfway.
+fn unanswered() -> Failure {
+    netdb_node::request::RequestError::Interrupted.into()
+}
