@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
 """Large keys and much data on the three nodes of bench-deployed.py, which says what it needs.
 
-keys    times commands on keys of many elements, beside Redis with two replicas
-steady  writes values for minutes, among keys of ten times the memory budget
+keys       times commands on keys of many elements, beside Redis with two replicas
+pipelines  times one client's pipelines of commands that the primary decides, beside the same Redis
+steady     writes values for minutes, among keys of ten times the memory budget
 """
 
 import argparse
 import importlib
 import os
+import re
 import time
 from contextlib import ExitStack
 
@@ -17,6 +19,7 @@ from harness.resp import Client, Refused, encoded
 deployed = importlib.import_module("bench-deployed")
 
 IN_FLIGHT = 500
+REPEATS = 5_000
 BUDGET_MB = 128
 VALUE_BYTES = 1_000
 SLICE_SECONDS = 10  # redis-benchmark takes a count, so a minute is measured in slices
@@ -47,11 +50,29 @@ def bench_keys(everyone, size):
         ("LREM of the last item", [], [f"LREM l 1 e{size - 1}"], 1),
         ("20,000 PFADD, one by one", [], adds("one"), 1),
         ("20,000 PFADD, pipelined", [], adds("all"), IN_FLIGHT),
-        ("DEL of a set", many("SADD s"), ["DEL s"], 1),
+        ("SRANDMEMBER of 100 members", many("SADD s"), ["SRANDMEMBER s 100"], 1),
+        ("DEL of a set", [], ["DEL s"], 1),
         ("XTRIM of half a stream", ["XADD x * f v"] * size, [f"XTRIM x MAXLEN {size // 2}"], 1),
         ("DEL of the other half", [], ["DEL x"], 1),
     ]
-    print(f"| {size:,} elements | netdb, ms | Redis, ms | ratio |\n|---|--:|--:|--:|")
+    compare(everyone, f"{size:,} elements", cases)
+
+
+def bench_pipelines(everyone):
+    patterns = [
+        "LPUSH capped N; LTRIM capped 0 99", "ZADD feed N N; ZREMRANGEBYRANK feed 0 -101", "XADD log MAXLEN 100 * f N",
+        "SET new:N v; RENAME new:N live:N", "SETBIT seen N 1", "PFADD page:N u", "PFADD day:N u; EXPIRE day:N 600",
+    ]
+    names = lambda pattern: ", ".join(command.split()[0] for command in pattern.split(";"))
+    repeated = lambda pattern: [
+        " ".join(re.sub(r"\bN$", str(n), word) for word in command.split())
+        for n in range(REPEATS) for command in pattern.split(";")]
+    compare(everyone, f"{REPEATS:,} times", [(names(one), [], repeated(one), IN_FLIGHT) for one in patterns])
+
+
+def compare(everyone, title, cases):
+    """A case is its name, the commands that prepare it, those that are timed, and how many are in flight."""
+    print(f"| {title} | netdb, ms | Redis, ms | ratio |\n|---|--:|--:|--:|")
     for what, before, commands, in_flight in cases:
         seconds = []
         for servers in everyone:
@@ -96,7 +117,7 @@ def bench_steady(nodes, minutes):
 def main():
     raw = argparse.RawDescriptionHelpFormatter
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=raw)
-    parser.add_argument("what", choices=["keys", "steady"])
+    parser.add_argument("what", choices=["keys", "pipelines", "steady"])
     parser.add_argument("--elements", type=int, default=1_000_000)
     parser.add_argument("--minutes", type=int, default=10)
     options = parser.parse_args()
@@ -107,6 +128,8 @@ def main():
             return bench_steady(deployed.Netdb("netdb", deployed.PROGRAM, folder, stack), options.minutes)
         nodes = deployed.Netdb("netdb", deployed.PROGRAM, folder, stack)
         redis = deployed.Replicated("Redis", "redis-server", folder, stack)
+        if options.what == "pipelines":
+            return bench_pipelines([nodes, redis])
         bench_keys([nodes, redis], options.elements)
 
 
