@@ -50,8 +50,8 @@ const PLAIN_BYTES_MAX: usize = 16 * 1024;
 /// decisions may make its key too large to be replaced in one step, or may need several steps themselves.
 const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
 
-/// Most elements of a key whose deletion is coalesced, or whose new expiry time is a decision. If that time
-/// has passed when the primary runs it, the elements must be deleted in one step.
+/// Most elements of a key whose deletion is coalesced, or whose new expiry time is a decision. The primary
+/// deletes the elements in one step, as it does if the expiry time has passed.
 const DELETED_ELEMENTS_MAX: u64 = 8_192;
 
 /// A call that need not wait for earlier decisions.
@@ -155,7 +155,7 @@ impl PipelinedCall {
         let mut pipelining = row.pipelining_of(args, is_program);
         let is_fit = match pipelining {
             Pipelining::Last | Pipelining::Short => true,
-            // Of the calls that may take steps, only those with a lane answer with values.
+            // A program that has steps and no lane answers with a number, as `LINSERT` does.
             Pipelining::Long => is_program && row.has_steps(),
             Pipelining::Counter => !counts_locally(context),
             Pipelining::Plain(PlainWrite::Comparing) => true,
@@ -163,6 +163,7 @@ impl PipelinedCall {
             Pipelining::Coalesces => pending.has_room_for(PlainWrite::Other) && deletes_few(),
             Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Pops => false,
         };
+        // The reply to a coalesced call is short, and must not count among the long ones.
         if pipelining == Pipelining::Long {
             pipelining = Pipelining::Short;
         }
