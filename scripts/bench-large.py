@@ -61,7 +61,8 @@ def bench_keys(everyone, size):
 def bench_pipelines(everyone):
     patterns = [
         "LPUSH capped N; LTRIM capped 0 99", "ZADD feed N N; ZREMRANGEBYRANK feed 0 -101", "XADD log MAXLEN 100 * f N",
-        "SET new:N v; RENAME new:N live:N", "SETBIT seen N 1", "PFADD page:N u", "PFADD day:N u; EXPIRE day:N 600",
+        "INCR calls:N; EXPIRE calls:N 600; TTL calls:N", "SET new:N v; RENAME new:N live:N", "SETBIT seen N 1",
+        "PFADD page:N u", "PFADD day:N u; EXPIRE day:N 600",
     ]
     names = lambda pattern: ", ".join(command.split()[0] for command in pattern.split(";"))
     repeated = lambda pattern: [

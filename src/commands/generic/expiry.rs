@@ -66,11 +66,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .since("2.6.0")
         .summary("Returns the expiration time in milliseconds of a key.")
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| when(context, args, u64::saturating_sub)),
     BASE.command("ttl", READ_FAST)
         .and(flags!(NO_TOUCH))
         .args(&[KEY])
         .summary("Returns the expiration time in seconds of a key.")
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| {
             when(context, args, |at_ms, now_ms| {
                 seconds(at_ms.saturating_sub(now_ms))

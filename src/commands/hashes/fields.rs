@@ -45,6 +45,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, FIELD])
         .summary("Determines whether a field exists in a hash.")
         .access(&[INSPECT])
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| one(context, args, Hash, is_there)),
     BASE.command("hget", READ_FAST)
         .args(&[KEY, FIELD])
@@ -85,6 +86,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns the number of fields in a hash.")
         .access(&[INSPECT])
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| count(context, args, Hash)),
     BASE.command("hmget", READ_FAST)
         .several_reads_if(names_many)

@@ -44,6 +44,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns the number of items in a list.")
         .access(&[INSPECT])
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| count(context, args, List)),
     BASE.command("lpos", READ)
         .args(&[

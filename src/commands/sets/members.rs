@@ -36,11 +36,13 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Returns the number of members in a set.")
         .access(&[INSPECT])
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| count(context, args, Set)),
     BASE.command("sismember", READ_FAST)
         .args(&[KEY, MEMBER])
         .summary("Determines whether a member belongs to a set.")
         .access(&[INSPECT])
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| one(context, args, Set, is_there)),
     BASE.command("smembers", READ)
         .args(&[KEY])

@@ -53,6 +53,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .summary("Counts the members of a sorted set.")
         .access(&[INSPECT])
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| count(context, args, SortedSet)),
     BASE.command("zincrby", ADD_FAST)
         .args(&[KEY, Arg::new("increment", "double"), MEMBER])
@@ -95,6 +96,7 @@ pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("zscore", READ_FAST)
         .args(&[KEY, MEMBER])
         .summary("Returns the score of one member of a sorted set.")
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| one(context, args, SortedSet, score_or_null)),
 ];
 

@@ -8,7 +8,7 @@ use netdb_core::object::Score;
 use netdb_node::request::{CollectionRead, OrderedWrite, Side, Stretch};
 use netdb_resp::Value;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pipelining, Spec};
 
 use super::members::{BASE, WITH_SCORES, sorted_set};
 use crate::elements::ElementForm;
@@ -37,6 +37,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, MIN, MAX])
         .since("2.0.0")
         .summary("Counts the members of a sorted set between two scores.")
+        .pipelined(|_| Pipelining::Coalesces)
         .run_in_batch(|context, args| count(context, args, RangeBy::Score)),
     BASE.command("zlexcount", READ_FAST)
         .args(&[KEY, MIN, MAX])

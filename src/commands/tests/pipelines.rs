@@ -94,9 +94,9 @@ async fn coalesced_calls_run_one_by_one_if_the_primary_refuses_their_program() {
 }
 
 #[tokio::test]
-async fn coalesced_calls_all_fail_if_their_answer_is_lost() {
+async fn coalesced_writes_all_fail_if_their_answer_is_lost() {
     let (server, mut peer) = ordered().await;
-    peer.send(b"LTRIM q 0 9\r\nINCR n\r\nINCR n\r\nGET n\r\n")
+    peer.send(b"LTRIM q 0 9\r\nINCR n\r\nINCR n\r\nLLEN q\r\n")
         .await;
     server.late.decide(1).await;
     server.late.wait_for(1).await;
@@ -106,13 +106,21 @@ async fn coalesced_calls_all_fail_if_their_answer_is_lost() {
         let reply = peer.receive().await;
         assert!(format!("{reply:?}").contains("TIMEOUT"), "{reply:?}");
     }
-    assert_eq!(peer.receive().await, Some(Value::Null));
+    assert_eq!(peer.receive().await, Some(Value::Integer(3)));
 }
 
 #[tokio::test]
 async fn a_write_that_would_wait_for_a_decision_is_coalesced() {
     let lines = "INCR n\nPFADD h a\nEXPIRE h 100\nDEL k n\nINCR n\nPFCOUNT h\n";
     expect_runs(lines, &[1, 1], ":1\r\n:1\r\n:1\r\n:2\r\n:1\r\n:1\r\n").await;
+}
+
+#[tokio::test]
+async fn a_count_between_decisions_is_coalesced_and_one_behind_them_is_read_here() {
+    let window = "ZREMRANGEBYSCORE w 0 1\nZADD w 5 a\nZCARD w\nEXPIRE w 100\nTTL w\n";
+    expect_runs(window, &[1, 1], ":0\r\n:1\r\n:1\r\n:1\r\n:100\r\n").await;
+    let lines = "RPOP q\nLLEN q\nTTL q\n";
+    expect_runs(lines, &[1], "$1\r\nc\r\n:2\r\n:-1\r\n").await;
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Short writes that wait behind a decision of their connection, and then go to the primary as one program.
+//! Short calls that wait behind a decision of their connection, and then go to the primary as one program.
 //!
 //! No request may follow a call that [may take further steps](crate::spec::Pipelining::Last), so a pipeline
 //! of such calls would pay a round trip for each. Instead the calls behind the first one are checked and
@@ -17,25 +17,38 @@ use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::Failure;
 use crate::outcome::Wait;
-use crate::spec::{Args, Context, Outcome, Spec};
+use crate::spec::{Args, CommandFlags, Context, Outcome, Spec};
 
 /// Most calls in one program. A turn seldom gets further before it [is long](netdb_node::Draft::is_long).
 const CALLS_MAX: usize = 128;
 
-/// A call that has passed its checks, and has not run yet.
-#[derive(Debug)]
+/// A call that has passed its checks, and has no reply yet.
 struct WaitingCall {
     row: &'static Spec,
     args: Args,
-    /// Whether the primary has refused a program with this call.
-    runs_alone: bool,
+    state: CallState,
+}
+
+enum CallState {
+    Unsent,
+    /// A program with the call has failed, and the call is to run by itself.
+    Alone,
+    Answered(Result<Answer, Failure>),
+}
+
+impl WaitingCall {
+    fn is_unsent(&self) -> bool {
+        matches!(self.state, CallState::Unsent)
+    }
+
+    fn only_reads(&self) -> bool {
+        self.row.is(CommandFlags::READONLY)
+    }
 }
 
 /// The calls that have no reply yet, in their order. A burst bounds their number.
 struct CoalescedCalls {
     driver: Driver,
-    /// The answers to the calls that have run.
-    answers: VecDeque<Result<Answer, Failure>>,
     waiting: VecDeque<WaitingCall>,
 }
 
@@ -52,7 +65,7 @@ impl Coalescing {
         let call = WaitingCall {
             row,
             args: Args::new(args.take_from(0)),
-            runs_alone: false,
+            state: CallState::Unsent,
         };
         (shared.lock())
             .get_or_insert_with(|| CoalescedCalls::of(context))
@@ -77,22 +90,22 @@ impl CoalescedCalls {
         session.is_scripted = false;
         Self {
             driver,
-            answers: VecDeque::new(),
             waiting: VecDeque::new(),
         }
     }
 
     async fn next_answer(&mut self) -> Result<Answer, Failure> {
         let first = self.waiting.iter().take(CALLS_MAX);
-        if self.answers.is_empty()
-            && let count @ 2.. = first.take_while(|call| !call.runs_alone).count()
+        // A read before the first write needs no round trip.
+        if self.waiting.front().is_some_and(|call| !call.only_reads())
+            && let count @ 2.. = first.take_while(|call| call.is_unsent()).count()
         {
             self.run_together(count).await;
         }
-        if let Some(answer) = self.answers.pop_front() {
+        let mut call = self.waiting.pop_front().ok_or_else(unanswered)?;
+        if let CallState::Answered(answer) = call.state {
             return answer;
         }
-        let mut call = self.waiting.pop_front().ok_or_else(unanswered)?;
         (self.driver)
             .run(|context| attempt(context, call.row, &mut call.args))
             .await
@@ -110,23 +123,27 @@ impl CoalescedCalls {
             };
             program.run(&context, keys.collect(), false)
         };
-        match ran.await {
+        let (ran, calls) = (ran.await, self.waiting.range_mut(..count));
+        match ran {
             Ok(TurnAnswer::Replies(replies, _)) => {
-                let replies = replies.into_iter().take(count);
-                self.answers.extend(replies.map(Answer::received));
+                for (call, reply) in calls.zip(replies) {
+                    call.state = CallState::Answered(Answer::received(reply));
+                }
             }
+            // The writes may have taken effect. The reads need no primary.
             Err(error) if !may_work_in_steps(&error) && !error.is_about_length() => {
-                let failures = std::iter::repeat_n(Failure::from(error), count);
-                self.answers.extend(failures.map(Err));
+                for call in calls {
+                    call.state = match call.only_reads() {
+                        true => CallState::Alone,
+                        false => CallState::Answered(Err(error.clone().into())),
+                    };
+                }
             }
             // Nothing has changed, and the cause may lie in only one of the calls.
             Ok(TurnAnswer::Aborted(_)) | Err(_) => {
-                for call in self.waiting.range_mut(..count) {
-                    call.runs_alone = true;
-                }
+                calls.for_each(|call| call.state = CallState::Alone);
             }
         }
-        self.waiting.drain(..self.answers.len());
     }
 }
 

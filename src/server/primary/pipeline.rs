@@ -8,7 +8,7 @@
 //! A plain write would have to wait for the decisions before it, and then take its own round trip. So a
 //! short one becomes a decision too, and travels with them.
 //!
-//! No request follows a call that may take further steps. Short writes behind such a call are
+//! No request follows a call that may take further steps. Short calls behind such a call are
 //! [coalesced](super::coalescing) instead.
 //!
 //! `MULTI`, the queued commands and `EXEC` do not wait either. A transaction is one such request if
@@ -150,8 +150,8 @@ impl PipelinedCall {
             let contents = context.contents(partition_of(context, Some(key)), key);
             contents.is_some_and(|key| key.elements <= DELETED_ELEMENTS_MAX)
         };
-        let deletes_few =
-            || !matches!(row.group, "generic" | "string") || keys.iter().all(is_small);
+        let may_delete = row.is(CommandFlags::WRITE) && matches!(row.group, "generic" | "string");
+        let deletes_few = || !may_delete || keys.iter().all(is_small);
         let mut pipelining = row.pipelining_of(args, is_program);
         let is_fit = match pipelining {
             Pipelining::Last | Pipelining::Short => true,

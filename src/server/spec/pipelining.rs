@@ -18,7 +18,7 @@ pub enum Pipelining {
     Waits,
     /// The call waits, and also for forwarded writes, because it may become a decision.
     WaitsForAll,
-    /// As [`Waits`](Self::Waits), for a write whose reply is about as long as a number. Behind pending
+    /// As [`Waits`](Self::Waits), for a call whose reply is about as long as a number. Behind pending
     /// decisions a short call is coalesced with its neighbours.
     Coalesces,
     /// The call does not wait, but more requests may follow its first one, so later calls wait for
