@@ -137,7 +137,7 @@ async fn chosen(worker: &Worker, collection: Collection, count: i64) -> Result<E
     if count < 0 {
         return repeated(worker, collection, wanted).await;
     }
-    if (wanted <= CHOSEN_THERE_MAX || is_sparse(worker, &collection, wanted).await?)
+    if (wanted <= CHOSEN_THERE_MAX || is_sparse(wanted, collection.length(worker).await?))
         && let Some(chosen) = sample_in_parts(worker, &collection, wanted).await?
     {
         return Ok(chosen);
@@ -149,13 +149,21 @@ async fn chosen(worker: &Worker, collection: Collection, count: i64) -> Result<E
     Ok(elements)
 }
 
-/// Whether choosing `wanted` elements takes less time than reading all.
-async fn is_sparse(
-    worker: &Worker,
-    collection: &Collection,
-    wanted: usize,
-) -> Result<bool, Failure> {
-    Ok(collection.length(worker).await? / READS_PER_CHOICE >= wanted as u64)
+/// Whether choosing `wanted` of `length` elements takes less time than reading all.
+fn is_sparse(wanted: usize, length: u64) -> bool {
+    length / READS_PER_CHOICE >= wanted as u64
+}
+
+/// Turns a sample of distinct elements into as many independent draws from a key of `length` elements.
+/// Each draw repeats an earlier one as often as it would by chance.
+fn with_repetitions(mut sample: Elements, length: u64) -> Elements {
+    let (mut rng, mut draws) = (rand::rng(), Elements::with_capacity(sample.len()));
+    let (count, mut distinct) = (sample.len(), Elements::new());
+    for _ in 0..count {
+        let earlier = distinct.get(rng.random_range(0..length) as usize).cloned();
+        draws.extend(earlier.or_else(|| sample.pop().inspect(|new| distinct.push(new.clone()))));
+    }
+    draws
 }
 
 /// Lets an owner of the key choose `wanted` elements, each once. None if the key has too few, or if they
@@ -216,11 +224,11 @@ async fn repeated(
             }
             return Ok(chosen);
         }
-        // Repetitions are allowed, not required, and would be rare in a sparse sample.
-        if is_sparse(worker, &collection, wanted).await?
-            && let Some(chosen) = sample_in_parts(worker, &collection, wanted).await?
+        let length = collection.length(worker).await?;
+        if is_sparse(wanted, length)
+            && let Some(sample) = sample_in_parts(worker, &collection, wanted).await?
         {
-            return Ok(chosen);
+            return Ok(with_repetitions(sample, length));
         }
         among = all(worker, collection).await?;
     }

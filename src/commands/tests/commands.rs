@@ -453,15 +453,26 @@ async fn a_hundred_random_members_of_many_are_chosen_without_reading_all() {
     let mut peer = server.connect().await;
     let members = String::from_iter((0..4_000).map(|n| format!(" {n}")));
     peer.call(&format!("SADD s{members}")).await;
-    for (count, chosen, is_sparse) in [(100, 100, true), (-100, 100, true), (4_001, 4_000, false)] {
+    // The numbers of members and of distinct members, and whether few pages were read.
+    let mut choose = async |count: i64| {
         server.late.pages.store(0, Ordering::Relaxed);
         let Value::Array(members) = peer.call(&format!("SRANDMEMBER s {count}")).await else {
             panic!("{count}");
         };
         let distinct = std::collections::BTreeSet::from_iter(members.iter().map(Value::as_bytes));
-        assert_eq!((members.len(), distinct.len()), (chosen, chosen));
-        assert_eq!(server.late.pages.load(Ordering::Relaxed) <= 1, is_sparse);
+        let pages = server.late.pages.load(Ordering::Relaxed);
+        (members.len(), distinct.len(), pages <= 1)
+    };
+    assert_eq!(choose(100).await, (100, 100, true));
+    assert_eq!(choose(4_001).await, (4_000, 4_000, false));
+    // A hundred independent draws from 4,000 have 1.2 repetitions on average.
+    let mut repetitions = 0;
+    for _ in 0..30 {
+        let (count, distinct, is_sparse) = choose(-100).await;
+        assert_eq!((count, is_sparse), (100, true));
+        repetitions += count - distinct;
     }
+    assert!((1..100).contains(&repetitions), "{repetitions}");
 }
 
 #[tokio::test]
