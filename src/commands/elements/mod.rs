@@ -314,7 +314,8 @@ where
     }
 }
 
-/// The elements of a key, page by page. The pages of a list begin at indexes, and all others at hashes.
+/// The elements of a key, page by page. The pages of a list begin at indexes, and so do those of a sorted
+/// set in a turn. All others begin at hashes.
 pub(crate) struct Pages<'a> {
     worker: &'a Worker,
     collection: Collection,

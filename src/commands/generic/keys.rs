@@ -208,7 +208,8 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
             );
             worker.run_part(Request::Delete { key, context }).await?;
         }
-        // Nothing can have been added since the copy. A deletion would also take the claimed items.
+        // A turn sees one state, so all visible elements were copied. Deleting the key would also delete
+        // popped items that are still on their way to a client.
         Carried::Elements(source, _)
             if matches!(
                 source.kind,

@@ -141,7 +141,8 @@ pub(super) fn pass(
 }
 
 /// The ranks at which a list may have `item`, if the cached rows tell that sooner than the stored ones.
-/// A search often ends early, so at first only the work of one request is set against the cached rows.
+/// A search often ends early, so its first request scans the cache only if that scan is quicker than
+/// searching [`SEARCHED_MAX`] stored items.
 fn find_cached(
     view: &OrderedView<'_>,
     item: &[u8],

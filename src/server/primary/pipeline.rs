@@ -335,7 +335,8 @@ impl DecisionPipeline {
         let (Some(last), Some(row)) = (self.last, row.filter(|row| row.accepts(args.len()))) else {
             return false;
         };
-        // A pending program may be a transaction, which must keep its right to run in steps.
+        // A call that would otherwise wait is coalesced, except behind a program. The program may be a
+        // transaction, which loses its right to run in steps when a later command begins.
         let would_wait = !last.is_program
             && !context.session.transaction.is_queueing()
             && row.pipelining_of(args, false) == Pipelining::Coalesces;

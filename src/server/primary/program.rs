@@ -35,7 +35,8 @@ pub(crate) struct TurnProgram {
     /// Whether the program is a script or transaction, which cannot run in steps if its keys have
     /// different primaries.
     pub(crate) needs_together: bool,
-    /// Whether the turn ends after any command once it is long. The answer then has fewer replies.
+    /// Whether a [long](netdb_node::Draft::is_long) turn may leave the last commands undone. The answer
+    /// then has replies only for the commands that have run.
     pub(crate) may_end_early: bool,
     pub(crate) traced: TraceOptions,
     /// Stored keys, with the fingerprints that they must still have.
