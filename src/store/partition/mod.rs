@@ -51,29 +51,34 @@
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/access.rs"]
 mod access;
-mod committer;
 mod dead_actors;
+mod draft;
+mod frozen;
+mod full_request;
+mod history;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/injected_faults.rs"]
 mod injected_faults;
-mod insertion;
-mod issue;
+mod keys;
 mod log;
+mod merge;
 mod options;
 mod peers;
+mod pushes;
 mod range;
-mod read;
 mod recovery;
 #[cfg(any(test, feature = "testing"))]
 #[path = "tests/replicas.rs"]
 pub mod replicas;
-mod step;
+mod restore;
+mod rows;
+mod stats;
 mod sync;
 mod table;
 #[cfg(test)]
 mod tests;
 mod upkeep;
-mod write;
+mod writer;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,36 +88,36 @@ use std::sync::Arc;
 use bytes::Bytes;
 use thiserror::Error;
 
+pub use self::draft::snapshot::PartitionSnapshot;
+pub use self::history::delta::DeltaAnswer;
+pub use self::history::overlap::PushArrival;
+pub use self::keys::census::WeightCensus;
+pub use self::keys::collection::{Page, PageSize, VisibleKey};
+pub use self::keys::ordered::OrderedView;
 pub use self::log::LOG_ROW_BYTES;
 pub use self::options::Options;
 pub use self::range::RangeApplied;
-pub use self::read::census::WeightCensus;
-pub use self::read::collection::{Page, PageSize, VisibleKey};
-pub use self::read::ordered::OrderedView;
-pub use self::read::overlap::PushArrival;
-pub use self::read::snapshot::PartitionSnapshot;
-pub use self::read::stats::PartitionStats;
-pub use self::sync::arrival::TakenIn;
-pub(crate) use self::sync::arrival::arriving;
-pub use self::sync::delta::DeltaAnswer;
+pub use self::restore::{Restore, RestoreEnd, Restored};
+pub use self::rows::arrival::TakenIn;
+pub(crate) use self::rows::arrival::arriving;
+pub use self::stats::PartitionStats;
 pub use self::sync::full_source::{FullChunk, FullSource};
-pub use self::sync::restore::{Restore, RestoreEnd, Restored};
 pub use self::sync::shelf::place_of;
 pub use self::upkeep::{EXPIRE_KEYS_MAX, ExpirySweep};
-pub use self::write::Write;
-pub use self::write::{KnownRow, Place};
+pub use self::writer::Write;
+pub use self::writer::{KnownRow, Place};
 
 use netdb_core::clock::{ActorId, Clock, HybridClock};
 use netdb_core::object::{Object, Row, Version, Versions};
 use netdb_core::placement::PartitionId;
 
 use self::dead_actors::promises::{Closings, Earlier};
+use self::history::recent::RecentRanges;
 use self::log::DotLog;
-use self::range::recent::RecentRanges;
-use self::range::removing::Removing;
-use self::recovery::loss::Recovery;
-use self::step::advance::Advance;
-use self::sync::arrival::Arrival;
+use self::rows::advance::Advance;
+use self::rows::arrival::Arrival;
+use self::rows::loss::Recovery;
+use self::rows::removing::Removing;
 use self::sync::shelf::Shelves;
 use self::sync::stage::Stage;
 use self::table::RowTable;
@@ -181,7 +186,7 @@ pub struct Partition {
     /// The keys that have got a new expiry time after an earlier one had passed. The index no longer
     /// leads the sweep to their expired elements. A key that is missing here is noted at its next `EXPIRE`.
     renewed: BTreeSet<Bytes>,
-    committer: committer::Committer,
+    committer: rows::committer::Committer,
     /// Set if this partition is a draft itself.
     drafted: Option<Drafted>,
 }
@@ -305,7 +310,7 @@ impl Partition {
             reported_ms: 0..0,
             renewed: BTreeSet::new(),
             has_to_strip: Cell::new(false),
-            committer: committer::Committer::default(),
+            committer: rows::committer::Committer::default(),
             drafted: None,
         }
     }

@@ -66,13 +66,13 @@ impl Options {
 
     /// The rule that is broken in this run.
     #[cfg(any(test, feature = "testing"))]
-    pub(super) const fn broken(&self) -> Option<InjectedFault> {
+    pub(crate) const fn broken(&self) -> Option<InjectedFault> {
         self.mutation
     }
 
     /// Outside of tests no rule is broken.
     #[cfg(not(any(test, feature = "testing")))]
-    pub(super) const fn broken(&self) -> Option<InjectedFault> {
+    pub(crate) const fn broken(&self) -> Option<InjectedFault> {
         None
     }
 }

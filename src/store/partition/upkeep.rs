@@ -7,7 +7,7 @@ use netdb_core::clock::{ActorId, Clock, Hlc, MAX_DRIFT_MS, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::{Name, Row, Version, shared_key_of};
 
-use super::issue::Planned;
+use super::writer::issue::Planned;
 use super::{Advance, Partition};
 use crate::StoreError;
 use crate::engine::Batch;
@@ -87,7 +87,7 @@ impl Partition {
 
     /// Moves the clock entries of earlier incarnations aside, so that copying and comparing clocks
     /// costs nothing for them.
-    pub(super) fn settle(&mut self) {
+    pub(crate) fn settle(&mut self) {
         let writers = self.peers.writers();
         let living: Vec<ActorId> = writers.chain([self.actor]).collect();
         self.clock.settle(&living);

@@ -22,7 +22,7 @@ impl Partition {
     /// covers without their row are dots that never took effect (N05). The row may be absent if it
     /// would change nothing: the local context of the key contains the dots (S4), because a write
     /// that includes them came before.
-    pub(super) fn check_delta(
+    pub(crate) fn check_delta(
         &self,
         delta: &Delta,
     ) -> Result<BTreeMap<Dot, Option<Bytes>>, ApplyError> {
@@ -91,7 +91,7 @@ impl Partition {
 
     /// Checks that a reply is for this incarnation (R16, R17): a reply to an earlier one assumes a
     /// clock that this one may not have. `breaking` are the faults that skip this check.
-    pub(super) fn check_address(
+    pub(crate) fn check_address(
         &self,
         partition: PartitionId,
         to: ActorId,
@@ -122,7 +122,7 @@ impl Partition {
         }
     }
 
-    pub(super) fn check_row(&self, key: &Bytes, row: &Row) -> Result<(), Refusal> {
+    pub(crate) fn check_row(&self, key: &Bytes, row: &Row) -> Result<(), Refusal> {
         self.check_key(key)?;
         self.check_versions(key, &row.versions)?;
         self.check_context(&row.residual)
@@ -174,7 +174,7 @@ impl Partition {
     }
 
     /// Checks the live dots of a piece of a full sync.
-    pub(super) fn check_live(&self, live: &DotSet) -> Result<(), Refusal> {
+    pub(crate) fn check_live(&self, live: &DotSet) -> Result<(), Refusal> {
         let mut own = live.actors().filter(|(actor, _)| *actor == self.actor);
         own.try_for_each(|(_, runs)| self.check_issued(runs.last().unwrap_or(0)))
     }

@@ -1,14 +1,6 @@
-//! Data that replicas exchange: pushes, digests and deltas, full copies, and backups.
+//! The parts of an exchange with a peer: checks of its messages, and both ends of a full sync.
 
-pub(super) mod arrival;
-mod check;
-pub(super) mod delta;
-
-mod full_request;
+pub(super) mod check;
 pub(super) mod full_source;
-mod merge;
-pub(super) mod pushes;
-pub(super) mod restore;
 pub(super) mod shelf;
 pub(super) mod stage;
-mod taking_in;

@@ -23,7 +23,7 @@ const ASIDE: u16 = 0x8000;
 
 /// The kinds of records. In each name, the number of the shelf follows the kind. An `END` record
 /// says that all rows have arrived, and how to merge them.
-pub(super) const END: u8 = 0;
+pub(crate) const END: u8 = 0;
 const LIVE: u8 = 1;
 const ROWS: u8 = 2;
 /// The kind of the record that describes a range delete.
@@ -59,7 +59,7 @@ impl Shelf {
     }
 
     /// Stores a piece: its rows, and the live dots that came without their rows.
-    pub(super) fn put(
+    pub(crate) fn put(
         &self,
         sequence: u32,
         rows: Vec<(Bytes, Row)>,
@@ -87,13 +87,13 @@ impl Shelf {
     }
 
     /// The staged row of `key`, if there is one.
-    pub(super) fn row(&self, key: &[u8]) -> Result<Option<Row>, EngineError> {
+    pub(crate) fn row(&self, key: &[u8]) -> Result<Option<Row>, EngineError> {
         let name = self.name(ROWS, key);
         self.engine.reader().row(self.place, &name)
     }
 
     /// The next rows after the key `after`, or the first, always in the same order.
-    pub(super) fn rows(
+    pub(crate) fn rows(
         &self,
         after: Option<&Bytes>,
         piece: Piece,
@@ -131,7 +131,7 @@ fn noted<T: DeserializeOwned>(row: &Row) -> Result<T, EngineError> {
 }
 
 /// The [record](Shelf::record) of a `kind` under `number`.
-pub(super) fn record_of<T: DeserializeOwned>(
+pub(crate) fn record_of<T: DeserializeOwned>(
     reader: &dyn Reader,
     partition: PartitionId,
     kind: u8,
@@ -200,7 +200,7 @@ impl Shelves {
     }
 
     /// The live dots that were stored without their rows.
-    pub(super) fn live(&self, number: u64) -> Result<DotSet, EngineError> {
+    pub(crate) fn live(&self, number: u64) -> Result<DotSet, EngineError> {
         let mut live = DotSet::new();
         let (own, reader) = (before(LIVE, number), self.engine.reader());
         let mut after = own.clone();
@@ -219,13 +219,13 @@ impl Shelves {
     }
 
     /// Whether there may be unused records.
-    pub(super) fn are_full(&self) -> bool {
+    pub(crate) fn are_full(&self) -> bool {
         let is_left = |(_, in_use): &(u64, Weak<()>)| in_use.strong_count() == 0;
         self.looked.is_some() || self.used.iter().any(is_left)
     }
 
     /// Removes some unused records.
-    pub(super) fn clear_some(&mut self) -> Result<(), EngineError> {
+    pub(crate) fn clear_some(&mut self) -> Result<(), EngineError> {
         let before_all = self.used.len();
         self.used.retain(|(_, in_use)| in_use.strong_count() > 0);
         if self.used.len() < before_all {

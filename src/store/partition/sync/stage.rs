@@ -29,17 +29,17 @@ pub(crate) struct Stage {
 }
 
 /// Where and when to put pieces on a shelf.
-pub(super) struct Aside<'a> {
+pub(crate) struct Aside<'a> {
     /// The most bytes of rows in memory.
-    pub(super) memory_max: usize,
-    pub(super) shelves: &'a mut Shelves,
+    pub(crate) memory_max: usize,
+    pub(crate) shelves: &'a mut Shelves,
     /// The clock of this replica.
-    pub(super) clock: &'a Clock,
+    pub(crate) clock: &'a Clock,
 }
 
 impl Stage {
     /// Whether as many rows and live dots as `totals` counts have arrived, all within `clock`.
-    pub(super) fn is_whole(&self, totals: (u64, u64), clock: &Clock) -> bool {
+    pub(crate) fn is_whole(&self, totals: (u64, u64), clock: &Clock) -> bool {
         let counts = match &self.shelf {
             Some(_) => (self.rows_aside, self.live_aside),
             None => (self.rows.len() as u64, self.live.count()),
@@ -52,7 +52,7 @@ impl Stage {
     }
 
     /// Stores a piece, unless it was stored before.
-    pub(super) fn take(&mut self, piece: FullRows, aside: Aside<'_>) -> Result<(), Refusal> {
+    pub(crate) fn take(&mut self, piece: FullRows, aside: Aside<'_>) -> Result<(), Refusal> {
         if piece.session != self.session || piece.sequence > self.next {
             return Err(Refusal::UnknownSession);
         }
@@ -63,7 +63,7 @@ impl Stage {
     }
 
     /// Stores the rows and live dots of the next piece.
-    pub(super) fn add(
+    pub(crate) fn add(
         &mut self,
         rows: Vec<(Bytes, Row)>,
         live: &DotSet,
@@ -130,26 +130,26 @@ impl Stage {
         Ok(())
     }
 
-    pub(super) fn session(&self) -> u64 {
+    pub(crate) fn session(&self) -> u64 {
         self.session
     }
 
-    pub(super) fn next(&self) -> u32 {
+    pub(crate) fn next(&self) -> u32 {
         self.next
     }
 
     /// The rows, unless they are on the shelf.
-    pub(super) fn rows(&self) -> &BTreeMap<Bytes, Row> {
+    pub(crate) fn rows(&self) -> &BTreeMap<Bytes, Row> {
         &self.rows
     }
 
     /// All live dots. If the rows are on the shelf: only those that came without their rows and
     /// that the clock here contains.
-    pub(super) fn live(&self) -> &DotSet {
+    pub(crate) fn live(&self) -> &DotSet {
         &self.live
     }
 
-    pub(super) fn of(session: u64) -> Self {
+    pub(crate) fn of(session: u64) -> Self {
         Self {
             session,
             ..Self::default()
@@ -157,17 +157,17 @@ impl Stage {
     }
 
     /// Takes the shelf and its live dots; none if the rows are in memory.
-    pub(super) fn take_shelf(&mut self) -> Option<(Shelf, DotSet)> {
+    pub(crate) fn take_shelf(&mut self) -> Option<(Shelf, DotSet)> {
         Some((self.shelf.take()?, std::mem::take(&mut self.live)))
     }
 
     /// Changes the rows in memory. The live dots are then those of the changed rows.
-    pub(super) fn change_rows(&mut self, change: impl FnMut(&mut Row)) {
+    pub(crate) fn change_rows(&mut self, change: impl FnMut(&mut Row)) {
         self.rows.values_mut().for_each(change);
         self.live = live_dots(self.rows.values());
     }
 }
 
-pub(super) fn live_dots<'a>(rows: impl Iterator<Item = &'a Row>) -> DotSet {
+pub(crate) fn live_dots<'a>(rows: impl Iterator<Item = &'a Row>) -> DotSet {
     rows.flat_map(|row| row.versions.dots()).collect()
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
 use netdb_core::object::{Object, Row, Version, Versions};
 
-use super::issue::Planned;
+use super::writer::issue::Planned;
 use super::{Advance, Options, Partition};
 use crate::engine::Batch;
 use crate::exchange::{Cover, Delta, Digest};

@@ -4,24 +4,24 @@ const TABLE: &str = include_str!("../mod.rs");
 
 /// The files that the code column may name.
 const CODE: [(&str, &str); 18] = [
-    ("merge", include_str!("../sync/merge.rs")),
+    ("merge", include_str!("../merge.rs")),
     ("check", include_str!("../sync/check.rs")),
     ("agree", include_str!("../dead_actors/agree.rs")),
-    ("delta", include_str!("../sync/delta.rs")),
+    ("delta", include_str!("../history/delta.rs")),
     ("earlier", include_str!("../dead_actors/earlier.rs")),
-    ("full_request", include_str!("../sync/full_request.rs")),
-    ("issue", include_str!("../issue.rs")),
+    ("full_request", include_str!("../full_request.rs")),
+    ("issue", include_str!("../writer/issue.rs")),
     ("log", include_str!("../log/mod.rs")),
     ("mod", TABLE),
-    ("pushes", include_str!("../sync/pushes.rs")),
-    ("range", include_str!("../range/mod.rs")),
+    ("pushes", include_str!("../pushes.rs")),
+    ("range", include_str!("../range.rs")),
     ("seal", include_str!("../dead_actors/seal.rs")),
     ("full_source", include_str!("../sync/full_source.rs")),
     ("stage", include_str!("../sync/stage.rs")),
-    ("step", include_str!("../step/mod.rs")),
+    ("step", include_str!("../rows/step.rs")),
     ("table", include_str!("../table/mod.rs")),
     ("upkeep", include_str!("../upkeep.rs")),
-    ("write", include_str!("../write.rs")),
+    ("write", include_str!("../writer/mod.rs")),
 ];
 
 /// The files that have the tests.

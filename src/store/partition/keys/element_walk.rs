@@ -50,7 +50,7 @@ impl Partition {
     }
 
     /// Passes the rows of a collection to `each` until it returns false.
-    pub(super) fn look_at(
+    pub(crate) fn look_at(
         &self,
         collection: &[u8],
         from: u64,
@@ -75,7 +75,7 @@ impl Partition {
 
     /// Passes the rows of a collection to `each` until it returns false, but may leave out rows
     /// that `expiry` hides.
-    pub(super) fn look_at_shown(
+    pub(crate) fn look_at_shown(
         &self,
         collection: &[u8],
         from: u64,

@@ -6,13 +6,13 @@ use netdb_core::object::{Object, Row, Versions};
 use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
-use super::restore::{RenamedActors, Restored};
-use super::shelf::{END, Shelf, Shelves, record_of};
 use crate::engine::{EngineError, Piece, Reader};
+use crate::partition::restore::{RenamedActors, Restored};
+use crate::partition::sync::shelf::{END, Shelf, Shelves, record_of};
 
 /// How to merge the staged rows.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct MergePlan {
+pub(crate) struct MergePlan {
     /// The clock of the copy that the rows belong to.
     clock: Clock,
     /// The new actors of the copy's renamed dots.
@@ -21,7 +21,7 @@ pub(super) struct MergePlan {
 
 /// The progress of a merge.
 #[derive(Debug)]
-pub(super) enum At {
+pub(crate) enum At {
     /// Next: stored rows after this key, which may have versions that the other copy saw replaced.
     Here(Option<Bytes>),
     /// Next: staged rows after this key, to be joined with the stored rows.
@@ -67,7 +67,7 @@ pub(crate) fn arriving(
 impl Arrival {
     /// Begins to merge the rows on `shelf`. The plan is stored on the shelf, so that a restart can
     /// continue the merge.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         shelf: Shelf,
         live: DotSet,
         clock: Clock,
@@ -104,7 +104,7 @@ impl Arrival {
     }
 
     /// The staged row of `key`.
-    pub(super) fn row(&self, key: &[u8]) -> Result<Row, EngineError> {
+    pub(crate) fn row(&self, key: &[u8]) -> Result<Row, EngineError> {
         let mut row = self.shelf.row(key)?.unwrap_or_default();
         self.end.names.rename_row(&mut row);
         Ok(row)
@@ -112,7 +112,7 @@ impl Arrival {
 
     /// The join of a stored row, which is complete up to `clock`, and the staged row of its key.
     /// The result's context holds only what neither clock covers.
-    pub(super) fn join(&self, row: &Row, aside: &Row, clock: &Clock) -> Object {
+    pub(crate) fn join(&self, row: &Row, aside: &Row, clock: &Clock) -> Object {
         let here = row.filled(&aside.versions, |actor| clock.base(actor));
         let there = aside.filled(&Versions::new(), |_| 0);
         let mut versions = here.merge(&there).versions;
@@ -126,7 +126,7 @@ impl Arrival {
     }
 
     /// The keys to join next, and where to go on after them; none when only the clock is left.
-    pub(super) fn next_keys(
+    pub(crate) fn next_keys(
         &self,
         reader: &dyn Reader,
         partition: PartitionId,
@@ -153,21 +153,21 @@ impl Arrival {
         })
     }
 
-    pub(super) fn go_on_at(&mut self, next: At) {
+    pub(crate) fn go_on_at(&mut self, next: At) {
         self.at = next;
     }
 
-    pub(super) fn is_at_stored_rows(&self) -> bool {
+    pub(crate) fn is_at_stored_rows(&self) -> bool {
         matches!(self.at, At::Here(_))
     }
 
     /// Counts what the join of one row has done with the staged versions.
-    pub(super) fn count(&mut self, aside: &Row, before: &Row, after: &Row, wall_ms: u64) {
+    pub(crate) fn count(&mut self, aside: &Row, before: &Row, after: &Row, wall_ms: u64) {
         self.restored
             .count(&self.end.names, aside, before, after, wall_ms);
     }
 
-    pub(super) fn restored(&self) -> Restored {
+    pub(crate) fn restored(&self) -> Restored {
         self.restored
     }
 }

@@ -15,19 +15,15 @@
 //! The dot is not in the log. A peer that lacks one of the last ranges gets that range again. A
 //! peer that lacks an older one gets a full sync (R10).
 
-pub(super) mod recent;
-pub(super) mod removing;
-mod survivors;
-
 use netdb_core::clock::DotSet;
 use netdb_core::object::{ROW_NAME_BYTES_MAX, Row};
 
-use self::removing::{Deleted, Removing};
+use super::rows::arrival::TakenIn;
+use super::rows::removing::{Deleted, Removing};
+use super::sync::shelf::RANGE;
 use crate::engine::Piece;
 use crate::exchange::{NameRange, RangeDelete};
 use crate::injected_fault::InjectedFault;
-use crate::partition::sync::arrival::TakenIn;
-use crate::partition::sync::shelf::RANGE;
 use crate::partition::{Advance, Partition};
 use crate::{Refusal, StoreError};
 
@@ -177,7 +173,7 @@ impl Partition {
 
     /// The part of a row that the current range deletion keeps. A row that it does not touch is
     /// returned as it is.
-    pub(super) fn left_of(&self, key: &[u8], row: Row) -> Option<Row> {
+    pub(crate) fn left_of(&self, key: &[u8], row: Row) -> Option<Row> {
         let removing = self.removing.as_ref();
         match removing
             .map(Removing::deleted)
@@ -194,7 +190,7 @@ impl Partition {
     }
 
     /// Removes the next rows of the deleted range.
-    pub(super) fn remove_some(&mut self) -> Result<TakenIn, StoreError> {
+    pub(crate) fn remove_some(&mut self) -> Result<TakenIn, StoreError> {
         let Some(removing) = &self.removing else {
             return Ok(TakenIn::Nothing);
         };

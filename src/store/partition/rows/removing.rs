@@ -23,13 +23,13 @@ pub(crate) struct Removing {
 
 /// All versions in `range` that `clock` contains.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Deleted {
-    pub(super) range: NameRange,
-    pub(super) clock: Clock,
+pub(crate) struct Deleted {
+    pub(crate) range: NameRange,
+    pub(crate) clock: Clock,
 }
 
 impl Deleted {
-    pub(super) fn has(&self, key: &[u8], row: &Row) -> bool {
+    pub(crate) fn has(&self, key: &[u8], row: &Row) -> bool {
         self.range.contains(key) && row.versions.dots().any(|dot| self.clock.contains(dot))
     }
 }
@@ -55,16 +55,16 @@ impl Removing {
         }
     }
 
-    pub(super) fn deleted(&self) -> &Deleted {
+    pub(crate) fn deleted(&self) -> &Deleted {
         &self.deleted
     }
 
     /// The last name that was processed.
-    pub(super) fn after(&self) -> &Bytes {
+    pub(crate) fn after(&self) -> &Bytes {
         &self.after
     }
 
-    pub(super) fn begin(shelf: Shelf, deleted: Deleted) -> Self {
+    pub(crate) fn begin(shelf: Shelf, deleted: Deleted) -> Self {
         Self {
             shelf: Some(shelf),
             after: deleted.range.after.clone(),
@@ -73,15 +73,15 @@ impl Removing {
         }
     }
 
-    pub(super) fn go_on_after(&mut self, last: Bytes) {
+    pub(crate) fn go_on_after(&mut self, last: Bytes) {
         self.after = last;
     }
 
-    pub(super) fn survivors(&self) -> Option<&Survivors> {
+    pub(crate) fn survivors(&self) -> Option<&Survivors> {
         self.survivors.as_ref()
     }
 
-    pub(super) fn set_survivors(&mut self, found: Option<Survivors>) {
+    pub(crate) fn set_survivors(&mut self, found: Option<Survivors>) {
         self.survivors = found;
     }
 

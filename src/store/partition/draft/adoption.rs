@@ -5,7 +5,7 @@ use netdb_core::placement::PartitionId;
 
 use crate::error::{Refusal, StoreError};
 use crate::exchange::Push;
-use crate::partition::sync::pushes::PushOrigin;
+use crate::partition::pushes::PushOrigin;
 use crate::partition::{Applied, ApplyError, Partition};
 
 impl Partition {

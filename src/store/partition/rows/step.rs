@@ -1,21 +1,17 @@
 //! One step: all changes are collected, committed as one batch, and only then applied in memory.
 
-mod adoption;
-pub(super) mod advance;
-mod draft;
-
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, RUNS_MAX, VersionVector};
 use netdb_core::object::{Row, Versions, key_of};
 
+use super::arrival::Arrival;
+use super::removing::Removing;
 use crate::StoreError;
 use crate::derived::Summary;
 use crate::engine::{Batch, Unfinished};
 use crate::injected_fault::InjectedFault;
-use crate::partition::range::removing::Removing;
-use crate::partition::sync::arrival::Arrival;
 use crate::partition::{Advance, Partition};
 
 /// The most residual contexts that one step strips from other rows. Nearly all rows may have one
@@ -29,7 +25,7 @@ impl Partition {
     /// Collects the changes of a step: `rows`, the clock entries of `advance`, and the rows whose
     /// residual context the new bases cover (PROTOCOL 1.1). `before` is the present state of the
     /// first rows, as far as the caller knows it.
-    pub(super) fn step(
+    pub(crate) fn step(
         &self,
         rows: Vec<(Bytes, Option<Row>)>,
         before: &[&Row],
@@ -42,7 +38,7 @@ impl Partition {
 
     /// Collects the changes of a step like [`step`](Self::step). Here `before` holds the rows as
     /// they are stored.
-    pub(super) fn step_of_stored(
+    pub(crate) fn step_of_stored(
         &self,
         mut rows: Vec<(Bytes, Option<Row>)>,
         before: &[&Row],
@@ -102,7 +98,7 @@ impl Partition {
     }
 
     /// Strips more residual contexts that the clock covers, if there are any.
-    pub(super) fn strip_some(&mut self) -> Result<(), StoreError> {
+    pub(crate) fn strip_some(&mut self) -> Result<(), StoreError> {
         let bases = self.table.residual_actors().map(|actor| {
             if self.clock.is_closed(actor) {
                 (actor, u64::MAX)
@@ -159,13 +155,13 @@ impl Partition {
     /// On an error nothing changes in memory, and the partition refuses changes until it is opened
     /// again: the batch may still be on disk, and issuing its dot a second time would be N01
     /// without a crash.
-    pub(super) fn commit(&mut self, mut batch: Batch) -> Result<(), StoreError> {
+    pub(crate) fn commit(&mut self, mut batch: Batch) -> Result<(), StoreError> {
         self.commit_but_keep_rows(&mut batch)
     }
 
     /// Commits a batch but leaves its rows in it, for a caller that still needs them. The rest of
     /// the batch is used up.
-    pub(super) fn commit_but_keep_rows(&mut self, batch: &mut Batch) -> Result<(), StoreError> {
+    pub(crate) fn commit_but_keep_rows(&mut self, batch: &mut Batch) -> Result<(), StoreError> {
         self.announce(batch, true)?;
         let committed = self.engine.commit(batch);
         committed.inspect_err(|_| self.committer.poison())?;
@@ -184,7 +180,7 @@ impl Partition {
 
     /// Completes a batch that is about to be committed, and notifies the draft and the listeners.
     /// `is_plain` is false for a batch of decisions, whose effect the draft has already.
-    pub(super) fn announce(&mut self, batch: &mut Batch, is_plain: bool) -> Result<(), StoreError> {
+    pub(crate) fn announce(&mut self, batch: &mut Batch, is_plain: bool) -> Result<(), StoreError> {
         let arrival = self.arrival.as_ref().map(Arrival::number);
         let removing = self.removing.as_ref().and_then(Removing::number);
         batch.unfinished = if self.is_clearing {
@@ -202,7 +198,7 @@ impl Partition {
     }
 
     /// Applies a committed batch in memory.
-    pub(super) fn install(&mut self, batch: &mut Batch) {
+    pub(crate) fn install(&mut self, batch: &mut Batch) {
         self.closings.install(batch);
         self.recovery.install(batch);
         for (name, row) in &batch.rows {
@@ -228,7 +224,7 @@ impl Partition {
     }
 
     /// Logs the new dots of a committed step, each with its key; a dot without a key is void.
-    pub(super) fn log_dots(&mut self, logged: Vec<(Dot, Option<Bytes>)>) {
+    pub(crate) fn log_dots(&mut self, logged: Vec<(Dot, Option<Bytes>)>) {
         for (dot, key) in logged {
             #[cfg(any(test, feature = "testing"))]
             let key = key.filter(|key| self.logs_key_of(dot, key));
@@ -238,7 +234,7 @@ impl Partition {
     }
 
     /// Keeps the log within its limits; to be called after each step that adds to it.
-    pub(super) fn bound_log(&mut self) {
+    pub(crate) fn bound_log(&mut self) {
         let rows_max = self.options.log_rows_max.clamp(2, RUNS_MAX);
         self.log.bound(rows_max, self.options.log_bytes_max);
     }
@@ -246,7 +242,7 @@ impl Partition {
     /// The row to store after the step that leads to `advance` (PROTOCOL 1.1). It keeps only the
     /// context entries that are above the *base* of the clock (R14, N19), not live, and not of a
     /// closed actor (3.9). None if nothing is left to store.
-    pub(super) fn strip(
+    pub(crate) fn strip(
         &self,
         versions: Versions,
         context: &VersionVector,

@@ -207,7 +207,7 @@ impl Partition {
     }
 
     /// The visible rows of a stream in the order of their names, if they are few among hidden ones.
-    pub(super) fn few_among_hidden(
+    pub(crate) fn few_among_hidden(
         &self,
         collection: &[u8],
         expiry: &Expiry,
@@ -260,7 +260,7 @@ impl Partition {
 
     /// Whether claims may hide all elements of a key. The tally counts stored rows, so it cannot tell
     /// that of the survivors of a deletion.
-    pub(super) fn may_have_all_claimed(&self) -> Result<bool, StoreError> {
+    pub(crate) fn may_have_all_claimed(&self) -> Result<bool, StoreError> {
         let tally = self.table.tally()?;
         Ok(tally.hidden > 0 || tally.claims > 0 && self.survivors().is_some())
     }

@@ -33,40 +33,40 @@ impl Recovery {
         }
     }
 
-    pub(super) fn is_marked(&self) -> bool {
+    pub(crate) fn is_marked(&self) -> bool {
         self.rebuilding
     }
 
-    pub(super) fn is_rebuilding(&self) -> bool {
+    pub(crate) fn is_rebuilding(&self) -> bool {
         self.rebuilding || self.presumed
     }
 
-    pub(super) fn presume_rebuilding(&mut self) {
+    pub(crate) fn presume_rebuilding(&mut self) {
         (self.presumed, self.is_first_opening) = (true, true);
     }
 
-    pub(super) fn end_presumption(&mut self) {
+    pub(crate) fn end_presumption(&mut self) {
         self.presumed = false;
     }
 
-    pub(super) fn keep_presumption_of(&mut self, earlier: &Self) {
+    pub(crate) fn keep_presumption_of(&mut self, earlier: &Self) {
         self.presumed = earlier.presumed;
     }
 
     /// Whether a missing write of this replica means that its disk has lost it.
-    pub(super) fn may_have_lost(&self) -> bool {
+    pub(crate) fn may_have_lost(&self) -> bool {
         !self.is_rebuilding() && !self.is_first_opening
     }
 
     /// Notes the dots of an earlier incarnation that a peer has and this replica lacks.
-    pub(super) fn note_lost(&mut self, actor: ActorId, theirs: &Entry, own: &Entry) {
+    pub(crate) fn note_lost(&mut self, actor: ActorId, theirs: &Entry, own: &Entry) {
         let missing = theirs.minus(own);
         if self.lost.len() + missing.len() <= RUNS_MAX {
             self.lost.insert_runs(actor, &missing);
         }
     }
 
-    pub(super) fn writes_lost(&self) -> u64 {
+    pub(crate) fn writes_lost(&self) -> u64 {
         self.lost.count()
     }
 }

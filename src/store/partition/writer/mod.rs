@@ -1,5 +1,8 @@
 //! Writes by clients of this replica (PROTOCOL 3.1).
 
+pub(super) mod insertion;
+pub(super) mod issue;
+
 use bytes::Bytes;
 use netdb_core::clock::{Hlc, HybridClock, VersionVector};
 use netdb_core::invariant;
@@ -9,11 +12,11 @@ use netdb_core::object::{
 };
 use smallvec::SmallVec;
 
-use super::issue::{Planned, uncovered};
-use super::{Advance, Partition};
+use super::writer::issue::{Planned, uncovered};
 use crate::StoreError;
 use crate::exchange::Push;
 use crate::injected_fault::InjectedFault;
+use crate::partition::{Advance, Partition};
 
 /// What to write to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -189,7 +192,7 @@ impl Partition {
 
     /// Writes several different keys in one step. In a draft, whose time is frozen, the `running`
     /// clock orders new elements.
-    pub(super) fn write_step(
+    pub(crate) fn write_step(
         &mut self,
         writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
         wall_ms: u64,

@@ -10,16 +10,14 @@
 //! of this replica and the replica lacks it, the disk has lost that write. It comes back like all
 //! missing data, but an operator wants to know.
 
-pub(super) mod loss;
-
 use std::sync::Arc;
 
 use netdb_core::clock::{ActorId, Clock, Entry};
 
+use super::Partition;
 use crate::StoreError;
 use crate::engine::{Batch, Engine, Unfinished};
 use crate::exchange::Cover;
-use crate::partition::Partition;
 
 /// About how many bytes of memory it takes to remove a row and its index entries.
 const ROW_BYTES: u64 = 256;
@@ -113,7 +111,7 @@ impl Partition {
     }
 
     /// Refuses reads while a missing key does not prove that the key is absent.
-    pub(super) fn check_readable(&self) -> Result<(), StoreError> {
+    pub(crate) fn check_readable(&self) -> Result<(), StoreError> {
         if self.is_rebuilding() {
             Err(StoreError::Rebuilding(self.id))
         } else {
@@ -121,7 +119,7 @@ impl Partition {
         }
     }
 
-    pub(super) fn is_earlier(&self, actor: ActorId) -> bool {
+    pub(crate) fn is_earlier(&self, actor: ActorId) -> bool {
         actor.node == self.actor.node && actor != self.actor
     }
     /// Opens the same partition again with the data of `engine`, a later incarnation: see

@@ -23,11 +23,11 @@ use netdb_core::clock::{ActorId, Clock, DotSet, VersionVector};
 use netdb_core::object::Row;
 
 use super::arrival::{Arrival, TakenIn};
-use super::restore::RenamedActors;
-use super::shelf::Shelf;
 use crate::derived::{Index, IndexChange};
 use crate::engine::{Batch, Piece};
 use crate::injected_fault::InjectedFault;
+use crate::partition::restore::RenamedActors;
+use crate::partition::sync::shelf::Shelf;
 use crate::partition::{Advance, Applied, Partition};
 use crate::{Refusal, StoreError};
 
@@ -55,7 +55,7 @@ impl Partition {
     }
 
     /// Begins to merge a staged copy. All its rows must be on the shelf.
-    pub(super) fn begin_arrival(
+    pub(crate) fn begin_arrival(
         &mut self,
         shelf: Shelf,
         live: DotSet,

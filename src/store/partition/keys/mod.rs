@@ -2,14 +2,8 @@
 
 pub(super) mod census;
 pub(super) mod collection;
-mod element_walk;
-mod fields;
-mod frozen;
-mod listing;
-mod namespaces;
+pub(super) mod element_walk;
+pub(super) mod fields;
+pub(super) mod listing;
+pub(super) mod namespaces;
 pub(super) mod ordered;
-pub(super) mod overlap;
-mod row;
-pub(super) mod snapshot;
-pub(super) mod stats;
-mod unspread;

@@ -1,6 +1,6 @@
 //! Statistics of a partition.
 
-use crate::partition::Partition;
+use super::Partition;
 
 /// Statistics of one partition at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

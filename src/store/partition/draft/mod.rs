@@ -9,6 +9,9 @@
 //! original, however far the hybrid clock has advanced: the timestamp of an element decides whether
 //! the element expires with its key.
 
+pub(super) mod adoption;
+pub(super) mod snapshot;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -16,10 +19,10 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot, Hlc, VersionVector};
 use netdb_core::object::{CollectionKind, borrowed_value_row, end_row, shared_key_of};
 
+use super::Drafted;
+use super::rows::removing::Removing;
 use crate::engine::Overlay;
 use crate::exchange::Push;
-use crate::partition::Drafted;
-use crate::partition::range::removing::Removing;
 use crate::{KnownRow, Partition, StoreError, VisibleKey, Write};
 
 /// About how many bytes a push takes besides its row's name and value.

@@ -2,7 +2,7 @@
 //!
 //! The pieces are staged; nothing takes effect before the end has come and everything is there
 //! (N22, N33). Then all rows take effect in one batch, or step by step as an
-//! [`Arrival`](super::arrival::Arrival) if they are too many.
+//! [`Arrival`](super::rows::arrival::Arrival) if they are too many.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use netdb_core::object::{Object, Row, Versions};
 
 use super::merge::{SharedContext, check_merged, conflicts};
 use super::restore::{RenamedActors, Restored};
-use super::stage::{Aside, Stage};
+use super::sync::stage::{Aside, Stage};
 use crate::exchange::{FullEnd, FullNext, FullRows};
 use crate::injected_fault::InjectedFault;
 use crate::partition::{Advance, Applied, Partition};
@@ -25,7 +25,7 @@ const LOOKED_AT_ONCE: u64 = 2_048;
 impl Partition {
     /// Where to stage another copy. Copies that are too large to be merged in one batch are staged
     /// on disk, and so are all copies if this replica has many rows.
-    pub(super) fn aside(&mut self) -> Aside<'_> {
+    pub(crate) fn aside(&mut self) -> Aside<'_> {
         Aside {
             memory_max: if self.table.totals().rows > LOOKED_AT_ONCE {
                 0
@@ -121,7 +121,7 @@ impl Partition {
 
     /// Merges all rows of another copy, and counts what happened to them. `clock` is its whole
     /// clock.
-    pub(super) fn take_whole(
+    pub(crate) fn take_whole(
         &mut self,
         stage: &Stage,
         names: &RenamedActors,
@@ -161,7 +161,7 @@ impl Partition {
 
     /// Raises the log's floor over `dots`, whose keys are unknown: a peer that lacks them needs a
     /// full sync.
-    pub(super) fn raise_floor(&mut self, dots: &DotSet) {
+    pub(crate) fn raise_floor(&mut self, dots: &DotSet) {
         for (actor, runs) in dots.actors() {
             self.log.raise_floor(actor, runs.last().unwrap_or(0));
         }

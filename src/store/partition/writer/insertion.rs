@@ -4,11 +4,11 @@ use netdb_core::clock::{Hlc, HybridClock};
 use netdb_core::object::{Versions, is_field_or_member};
 
 use super::issue::Planned;
-use super::{Partition, Write};
+use crate::partition::{Partition, Write};
 
 impl Partition {
     /// When the element of `row` was added, if it is there and `write` only changes it.
-    pub(super) fn added_before(
+    pub(crate) fn added_before(
         &self,
         row: &[u8],
         versions: &Versions,
@@ -32,7 +32,7 @@ impl Partition {
 
     /// Orders an element that a draft adds after every timestamp that `running` has seen. The
     /// timestamp of the write cannot do that, because a draft's time is frozen.
-    pub(super) fn add_behind(&self, running: &mut HybridClock, planned: &mut Planned<'_>) {
+    pub(crate) fn add_behind(&self, running: &mut HybridClock, planned: &mut Planned<'_>) {
         let Some(version) = &mut planned.version else {
             return;
         };

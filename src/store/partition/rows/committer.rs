@@ -8,7 +8,7 @@ use crate::engine::{Batch, Overlay};
 use crate::{Changes, StoreError};
 
 #[derive(Default)]
-pub(super) struct Committer {
+pub(crate) struct Committer {
     changes: Arc<Changes>,
     /// The snapshot below a draft of the partition, while there is one.
     snapshot: Weak<Overlay>,
@@ -27,27 +27,27 @@ impl Drop for Committer {
 }
 
 impl Committer {
-    pub(super) fn changes(&self) -> &Arc<Changes> {
+    pub(crate) fn changes(&self) -> &Arc<Changes> {
         &self.changes
     }
 
-    pub(super) fn tell(&mut self, changes: Arc<Changes>) {
+    pub(crate) fn tell(&mut self, changes: Arc<Changes>) {
         self.changes = changes;
     }
 
-    pub(super) fn stage(&mut self, is_staging: bool) {
+    pub(crate) fn stage(&mut self, is_staging: bool) {
         self.is_staging = is_staging;
     }
 
     /// Refuses all batches from now on, and spoils the read snapshots.
-    pub(super) fn poison(&mut self) {
+    pub(crate) fn poison(&mut self) {
         self.is_poisoned = true;
         for overlay in self.readers.drain(..).filter_map(|one| one.upgrade()) {
             overlay.spoil();
         }
     }
 
-    pub(super) fn check(&self, id: PartitionId) -> Result<(), StoreError> {
+    pub(crate) fn check(&self, id: PartitionId) -> Result<(), StoreError> {
         if self.is_poisoned {
             Err(StoreError::Poisoned(id))
         } else {
@@ -56,7 +56,7 @@ impl Committer {
     }
 
     /// Invalidates the current draft, if there is one: its lookups fail from now on.
-    pub(super) fn end_draft(&self) {
+    pub(crate) fn end_draft(&self) {
         if let Some(snapshot) = self.snapshot.upgrade() {
             snapshot.spoil();
         }
@@ -64,33 +64,33 @@ impl Committer {
 
     /// Preserves old records for a new draft from now on. An earlier draft is invalidated, because
     /// it would fill the shared cache with outdated rows.
-    pub(super) fn preserve_for(&mut self, snapshot: &Arc<Overlay>) {
+    pub(crate) fn preserve_for(&mut self, snapshot: &Arc<Overlay>) {
         self.end_draft();
         self.snapshot = Arc::downgrade(snapshot);
     }
 
     /// Preserves old records for one more read snapshot from now on.
-    pub(super) fn add_reader(&mut self, overlay: &Arc<Overlay>) {
+    pub(crate) fn add_reader(&mut self, overlay: &Arc<Overlay>) {
         self.readers.retain(|one| one.strong_count() > 0);
         self.readers.push(Arc::downgrade(overlay));
     }
 
     /// The snapshot below the current draft, if there is one.
-    pub(super) fn snapshot(&self) -> Option<Arc<Overlay>> {
+    pub(crate) fn snapshot(&self) -> Option<Arc<Overlay>> {
         self.snapshot.upgrade()
     }
 
-    pub(super) fn has_draft(&self) -> bool {
+    pub(crate) fn has_draft(&self) -> bool {
         self.snapshot.strong_count() > 0
     }
 
-    pub(super) fn has_preserved(&self, snapshot: &Arc<Overlay>) -> bool {
+    pub(crate) fn has_preserved(&self, snapshot: &Arc<Overlay>) -> bool {
         self.snapshot.as_ptr() == Arc::as_ptr(snapshot) && !snapshot.is_spoiled()
     }
 
     /// Marks a batch that is about to be committed, lets overlays `preserve` what it changes, and tells
     /// the listeners. The last argument of `preserve` says whether to note the rows as changed.
-    pub(super) fn announce(
+    pub(crate) fn announce(
         &mut self,
         batch: &mut Batch,
         is_plain: bool,

@@ -42,7 +42,7 @@ impl Partition {
     }
 
     /// Whether every row of a collection is visible.
-    pub(super) fn shows_all(&self, collection: &[u8], expiry: &Expiry) -> Result<bool, StoreError> {
+    pub(crate) fn shows_all(&self, collection: &[u8], expiry: &Expiry) -> Result<bool, StoreError> {
         let wall_ms = expiry.fields_at_ms;
         let has_no_expired = expiry.gone_before_ms == 0
             || self

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use super::Partition;
+use super::rows::removing::Removing;
+use super::table::RowTable;
 use crate::StoreError;
 use crate::engine::FrozenEngine;
-use crate::partition::Partition;
-use crate::partition::range::removing::Removing;
-use crate::partition::table::RowTable;
 
 impl Partition {
     /// Whether a [frozen](Self::frozen) copy would show all that clients see here.

@@ -12,7 +12,7 @@ use crate::partition::table::RowFetch;
 
 impl Partition {
     /// The row of `key`, none if there is none.
-    pub(super) fn find(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
+    pub(crate) fn find(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
         if self.is_clearing {
             Ok(None)
         } else if self.is_arriving() {

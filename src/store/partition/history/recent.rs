@@ -14,7 +14,7 @@ const REMEMBERED_MAX: usize = 4;
 pub(crate) struct RecentRanges(VecDeque<RangeDelete>);
 
 impl RecentRanges {
-    pub(super) fn remember(&mut self, deletion: RangeDelete) {
+    pub(crate) fn remember(&mut self, deletion: RangeDelete) {
         if self.0.len() >= REMEMBERED_MAX {
             self.0.pop_front();
         }

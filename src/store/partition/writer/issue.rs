@@ -8,32 +8,32 @@ use netdb_core::clock::{COUNTER_MAX, Dot, VersionVector};
 use netdb_core::object::{PAGES_MAX, Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions, pages_prefix};
 use smallvec::SmallVec;
 
-use super::table::{is_oversized, row_bytes};
-use super::{Advance, Partition};
 use crate::StoreError;
 use crate::exchange::Push;
 use crate::injected_fault::InjectedFault;
+use crate::partition::table::{is_oversized, row_bytes};
+use crate::partition::{Advance, Partition};
 
 /// A write that has no dot yet.
-pub(super) struct Planned<'a> {
-    pub(super) key: Bytes,
+pub(crate) struct Planned<'a> {
+    pub(crate) key: Bytes,
     /// The stored row.
-    pub(super) local: Row,
+    pub(crate) local: Row,
     /// The stored versions that the write keeps. The new version is added when the write gets its
     /// dot.
-    pub(super) kept: Versions,
+    pub(crate) kept: Versions,
     /// The new version; none for a delete.
-    pub(super) version: Option<Version>,
+    pub(crate) version: Option<Version>,
     /// The causal context that the client sent, if any.
-    pub(super) context: Option<&'a VersionVector>,
+    pub(crate) context: Option<&'a VersionVector>,
     /// The context of the write, once it has its dot.
-    pub(super) written: VersionVector,
+    pub(crate) written: VersionVector,
 }
 
 impl<'a> Planned<'a> {
     /// A write that replaces the versions that `context` covers, or all versions without a context.
     /// It is a delete if `version` is none.
-    pub(super) fn replacing(
+    pub(crate) fn replacing(
         key: Bytes,
         local: Row,
         version: Option<Version>,
@@ -57,7 +57,7 @@ impl<'a> Planned<'a> {
     }
 
     /// Whether this write replaces a string with pages.
-    pub(super) fn drops_pages(&self) -> bool {
+    pub(crate) fn drops_pages(&self) -> bool {
         self.dropped_generations().next().is_some()
     }
 }
@@ -89,7 +89,7 @@ impl Partition {
     }
 
     /// Commits writes of different keys in one step, and returns their pushes.
-    pub(super) fn issue(&mut self, mut planned: Vec<Planned<'_>>) -> Result<Vec<Push>, StoreError> {
+    pub(crate) fn issue(&mut self, mut planned: Vec<Planned<'_>>) -> Result<Vec<Push>, StoreError> {
         if planned.iter().any(Planned::drops_pages) {
             planned = self.with_dropped_pages(planned)?;
         }
@@ -100,7 +100,7 @@ impl Partition {
 
     /// Commits writes of different keys in one step, then passes each push to `spread`. This replica
     /// accepted them, so it issues their dots, once (R21). The pushes carry whole rows (R3).
-    pub(super) fn issue_each(
+    pub(crate) fn issue_each(
         &mut self,
         planned: &mut [Planned<'_>],
         mut spread: impl FnMut(Push),
@@ -175,7 +175,7 @@ impl Partition {
     }
 
     /// The last of the dots that `writes` new writes get; none for no writes.
-    pub(super) fn dots_for(&self, writes: usize) -> Result<Option<Dot>, StoreError> {
+    pub(crate) fn dots_for(&self, writes: usize) -> Result<Option<Dot>, StoreError> {
         let n = self.clock.base(self.actor).saturating_add(writes as u64);
         let last = Dot {
             actor: self.actor,
@@ -236,7 +236,7 @@ fn check_siblings(key: &Bytes, versions: &Versions, local: &Row) -> Result<(), S
 }
 
 /// The versions that `context` does not cover; none without a context.
-pub(super) fn uncovered(versions: &Versions, context: Option<&VersionVector>) -> Versions {
+pub(crate) fn uncovered(versions: &Versions, context: Option<&VersionVector>) -> Versions {
     let Some(context) = context else {
         return Versions::new();
     };

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::object::{Object, Row, SIBLINGS_MERGED_MAX, Version, Versions};
 
+use super::table::ROW_MERGED_BYTES_MAX;
 use crate::exchange::Delta;
 use crate::injected_fault::InjectedFault;
-use crate::partition::table::ROW_MERGED_BYTES_MAX;
 use crate::partition::{Advance, Applied, ApplyError, Partition};
 use crate::{Refusal, StoreError};
 
@@ -57,7 +57,7 @@ impl Partition {
         for (key, row) in &delta.rows {
             let local = self.row(key)?;
             let remote = shared.object(row, &local.versions);
-            conflicts += self::conflicts(&local.versions, &row.versions);
+            conflicts += super::merge::conflicts(&local.versions, &row.versions);
             let object = self.merge(&local, &remote);
             included.extend(replaced(&local.versions, &object.versions));
             merged.push((key.clone(), object));
@@ -124,7 +124,7 @@ impl Partition {
     }
 
     /// Advances the local clock to the timestamps of merged versions, and counts dot conflicts.
-    pub(super) fn learn<'a>(
+    pub(crate) fn learn<'a>(
         &mut self,
         versions: impl IntoIterator<Item = &'a Versions>,
         conflicts: u64,
@@ -140,7 +140,7 @@ impl Partition {
 
 /// Adds dots to the next clock. Returns the new ones, each with the key under which it is logged,
 /// whether it is live or not (R9).
-pub(super) fn new_dots(
+pub(crate) fn new_dots(
     advance: &mut Advance<'_>,
     dots: BTreeMap<Dot, Option<Bytes>>,
 ) -> Vec<(Dot, Option<Bytes>)> {
@@ -149,14 +149,14 @@ pub(super) fn new_dots(
 }
 
 /// The context that all rows of a message share, reduced per row to the entries that matter.
-pub(super) struct SharedContext<'a> {
+pub(crate) struct SharedContext<'a> {
     base: &'a VersionVector,
     /// The entries above the receiver's bases after the step: they stay in residual contexts.
     excess: VersionVector,
 }
 
 impl<'a> SharedContext<'a> {
-    pub(super) fn new(base: &'a VersionVector, advance: &Advance<'_>) -> Self {
+    pub(crate) fn new(base: &'a VersionVector, advance: &Advance<'_>) -> Self {
         let above = advance.clock().exceeded_by(base);
         let excess = above.filter(|&(actor, n)| n > advance.base(actor));
         Self {
@@ -167,7 +167,7 @@ impl<'a> SharedContext<'a> {
 
     /// A row of the message with the part of its context that decides about the versions in
     /// `against`.
-    pub(super) fn object(&self, row: &Row, against: &Versions) -> Object {
+    pub(crate) fn object(&self, row: &Row, against: &Versions) -> Object {
         let mut object = row.filled(against, |actor| self.base.get(actor));
         object.context.join(&self.excess);
         object
@@ -175,7 +175,7 @@ impl<'a> SharedContext<'a> {
 }
 
 /// Refuses a result that other replicas would not accept from this one.
-pub(super) fn check_merged<'a>(
+pub(crate) fn check_merged<'a>(
     advance: &Advance<'_>,
     merged: impl IntoIterator<Item = &'a Object>,
 ) -> Result<(), Refusal> {
@@ -204,7 +204,7 @@ fn replaced(before: &Versions, after: &Versions) -> Vec<Dot> {
 }
 
 /// How many dots have different values in `here` and `there`, which shows a reused actor (N01).
-pub(super) fn conflicts(here: &Versions, there: &Versions) -> u64 {
+pub(crate) fn conflicts(here: &Versions, there: &Versions) -> u64 {
     // A version that passed through a node of release 0.1 has lost its insertion time, which is no
     // conflict.
     let differ = |ours: &Version, theirs: &Version| {

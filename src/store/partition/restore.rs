@@ -29,7 +29,7 @@ use netdb_core::object::{Row, VersionKind};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::stage::{Stage, live_dots};
+use super::sync::stage::{Stage, live_dots};
 use crate::Refusal;
 use crate::partition::{Applied, ApplyError, Partition};
 
@@ -78,7 +78,7 @@ pub struct Restored {
 impl Restored {
     /// Counts what happened to the staged versions of one key. `before` and `after` are the row
     /// here, `names` are those that renames have made.
-    pub(super) fn count(
+    pub(crate) fn count(
         &mut self,
         names: &RenamedActors,
         aside: &Row,
@@ -215,7 +215,7 @@ impl Partition {
 
 /// The new actors of dots that are refused under their own actor.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(super) struct RenamedActors {
+pub(crate) struct RenamedActors {
     /// All actors that were made.
     given: BTreeSet<ActorId>,
     /// By original actor: the refused counters and the next actor, in the order of the renames.
@@ -247,7 +247,7 @@ impl RenamedActors {
     }
 
     /// Renames the dots of a row.
-    pub(super) fn rename_row(&self, row: &mut Row) {
+    pub(crate) fn rename_row(&self, row: &mut Row) {
         if self.moved.is_empty() {
             return;
         }
