@@ -328,7 +328,7 @@ impl Pair {
         let hashes = |side: &Side| {
             let mut hashes = Vec::new();
             side.data
-                .inspect(|p| hashes.push((p.id(), p.hash(), p.fingerprint())));
+                .inspect(|p| hashes.push((p.id(), p.clock().hash(), p.rows().fingerprint())));
             hashes
         };
         hashes(&self.sides[0]) == hashes(&self.sides[1])

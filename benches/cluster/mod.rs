@@ -173,6 +173,7 @@ impl Cluster {
         };
         let partition = self.partition(replicas[0], id);
         let push = partition
+            .writer()
             .write(key.clone(), write, None, wall_ms)
             .expect("memory commits")
             .expect("a put is always pushed");
@@ -286,7 +287,7 @@ impl Cluster {
 
     fn agrees(&self) -> bool {
         let alike = |a: &Partition, b: &Partition| {
-            a.hash() == b.hash() && a.fingerprint() == b.fingerprint()
+            a.clock().hash() == b.clock().hash() && a.rows().fingerprint() == b.rows().fingerprint()
         };
         self.copies()
             .all(|[first, others @ ..]| others.iter().all(|other| alike(first, other)))
@@ -330,14 +331,14 @@ impl Cluster {
 
 /// All keys that have a value.
 fn keys_of(partition: &Partition) -> impl Iterator<Item = Bytes> + use<> {
-    let keys = partition.keys_from(0, usize::MAX);
+    let keys = partition.keys().keys_from(0, usize::MAX);
     let keys = keys.expect("memory can be read").into_iter();
     keys.map(|(_, key)| key)
 }
 
 /// The versions and context that a replica has for `key`.
 pub fn object_of(partition: &Partition, key: &[u8]) -> Object {
-    partition.object(key).expect("memory can be read")
+    partition.rows().object(key).expect("memory can be read")
 }
 
 /// Entries of the context of `key` that are stored with the row: those covered neither by the

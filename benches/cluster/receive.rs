@@ -105,7 +105,7 @@ impl Cluster {
         let asker = digest.asker;
         let partition = self.partition(me, id);
         partition.note_digest(from, &digest.clock);
-        let answer = partition.delta(digest);
+        let answer = partition.history().delta(digest);
         let behind = !partition.clock().dominates(&digest.clock);
         let partition = id;
         out.push(
@@ -229,7 +229,12 @@ impl Cluster {
         node.partitions
             .iter()
             .filter(|(id, _)| shared(id))
-            .map(|(&id, p)| (id, p.hash() ^ p.fingerprint().rotate_left(32)))
+            .map(|(&id, p)| {
+                (
+                    id,
+                    p.clock().hash() ^ p.rows().fingerprint().rotate_left(32),
+                )
+            })
             .collect()
     }
 

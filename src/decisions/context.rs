@@ -12,7 +12,7 @@ use netdb_replication::{
     NodeStorage, Note, PartitionMessage, PeerMessage, ReplicaSet, SelfReport, View, WithinGroup,
     WritePolicy, WriteWait,
 };
-use netdb_store::{InjectedFault, Options, Partition};
+use netdb_store::{InjectedFault, Options, Partition, PartitionDraft};
 use rand::rngs::SmallRng;
 use rand::{Rng, RngExt};
 
@@ -173,7 +173,11 @@ impl<'a> StepContext<'a> {
     }
 
     /// Where and when a request runs on a draft in this step.
-    pub(crate) fn run_on<'d>(&self, draft: &'d mut Partition, policy: WritePolicy) -> DraftRun<'d>
+    pub(crate) fn run_on<'d>(
+        &self,
+        draft: &'d mut PartitionDraft,
+        policy: WritePolicy,
+    ) -> DraftRun<'d>
     where
         'a: 'd,
     {
@@ -215,7 +219,7 @@ impl<'a> StepContext<'a> {
     /// Whether a decision may use `copy` now. A group of one does not wait for an incomplete copy,
     /// because no peer would complete it: the decision fails at once.
     pub(crate) fn allows_draft(&self, copy: &Partition) -> bool {
-        copy.allows_draft() || self.is_alone && !copy.is_arriving()
+        copy.rows().allows_draft() || self.is_alone && !copy.rows().is_arriving()
     }
 
     /// Whether the group's copies have all writes that were acknowledged before a request of `origin`
@@ -378,7 +382,7 @@ impl<'a> StepContext<'a> {
     pub(crate) fn fetch_late(&mut self, wait: &mut WriteWait, patience: Duration, from: &[NodeId]) {
         let lacks = &|id, dots: &_| self.lacks(id, dots);
         let mut late = wait.take_late(self.awake, patience, self.beat(), lacks);
-        late.retain(|id| self.replica.copy_is(*id, Partition::is_whole));
+        late.retain(|id| self.replica.copy_is(*id, |copy| copy.rows().is_whole()));
         for peer in from.iter().filter(|_| !late.is_empty()) {
             self.replica.fetch(&mut self.call, *peer, late.clone());
         }

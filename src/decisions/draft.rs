@@ -11,7 +11,7 @@ use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Effect, Reply, Request, RequestError, View, WritePolicy};
 use netdb_store::exchange::Push;
-use netdb_store::{Partition, StoreError};
+use netdb_store::{Partition, PartitionDraft, StoreError};
 
 use super::turn_limits::TurnLimits;
 use crate::replica::{DraftRun, Replica};
@@ -44,7 +44,7 @@ pub struct Draft {
     anchor: Option<Bytes>,
     view: Arc<View>,
     /// The drafts of the partitions that the program has used.
-    partitions: BTreeMap<PartitionId, (Box<Partition>, WritePolicy)>,
+    partitions: BTreeMap<PartitionId, (Box<PartitionDraft>, WritePolicy)>,
     /// The partitions that the request is known to use. They get their drafts together with the first one.
     expected: BTreeSet<PartitionId>,
     /// The hashes of the keys that the program has used.
@@ -191,9 +191,9 @@ impl Draft {
 
     /// Whether the rows that `own`, a draft of `copy`, has written are stale: a plain write has
     /// changed them, or replicas may have removed them as expired.
-    fn is_late(copy: &Partition, own: &Partition, now: Now) -> bool {
+    fn is_late(copy: &Partition, own: &PartitionDraft, now: Now) -> bool {
         let until_ms = now.wall_ms.saturating_sub(EXPIRED_MAX_MS);
-        own.is_overtaken() || copy.has_expired_under(own, until_ms).unwrap_or(true)
+        own.is_overtaken() || own.has_expired_in(copy, until_ms).unwrap_or(true)
     }
 
     /// Fails if the turn may not run this request.
@@ -233,7 +233,7 @@ impl Draft {
 
     /// The draft of a partition that the program has used.
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
-        Some(&self.partitions.get(&id)?.0)
+        Some(self.partitions.get(&id)?.0.copy())
     }
 
     /// Whether the turn has taken the draft of a partition.
@@ -249,7 +249,9 @@ impl Draft {
     pub(crate) fn include(
         &mut self,
         id: PartitionId,
-        mut lend: impl FnMut(PartitionId) -> Result<Option<(Box<Partition>, WritePolicy)>, StoreError>,
+        mut lend: impl FnMut(
+            PartitionId,
+        ) -> Result<Option<(Box<PartitionDraft>, WritePolicy)>, StoreError>,
     ) -> Result<(), StoreError> {
         let (mut wanted, mut lent) = (mem::take(&mut self.expected), Vec::new());
         wanted.insert(id);
@@ -263,7 +265,7 @@ impl Draft {
         for (earlier, _) in self.partitions.values() {
             let keys = earlier.missed_keys();
             self.stale_keys
-                .extend(keys.iter().map(|key| keyspace.hash_of_name(key)));
+                .extend(keys.map(|key| keyspace.hash_of_name(&key)));
         }
         self.partitions.extend(lent);
         Ok(())
@@ -299,14 +301,14 @@ impl Draft {
         self.used_keys
             .extend(request.keys().iter().map(|key| keyspace.hash_of_name(key)));
         if let Request::Fingerprint { key } = request {
-            let reply = replica.fingerprint(draft, now, &key);
+            let reply = replica.fingerprint(draft.copy(), now, &key);
             self.watched
                 .entry(id)
                 .or_default()
                 .push((key, reply.clone()));
             return reply;
         }
-        let before = draft.drafted_size();
+        let before = draft.size();
         self.adds |= request.adds();
         let now = Now {
             wall_ms: self.wall_ms,
@@ -321,7 +323,7 @@ impl Draft {
             },
             request,
         );
-        let after = draft.drafted_size();
+        let after = draft.size();
         self.requests += 1;
         self.writes += after.0 - before.0;
         self.bytes += after.1 - before.1;
@@ -365,7 +367,7 @@ impl Draft {
         replica: &dyn Replica,
         now: Now,
         answer: Bytes,
-        mut redraft: impl FnMut(PartitionId) -> Result<Option<Box<Partition>>, StoreError>,
+        mut redraft: impl FnMut(PartitionId) -> Result<Option<Box<PartitionDraft>>, StoreError>,
     ) -> Result<Option<Executed>, RequestError> {
         if self.is_repeated || !self.missed.is_empty() {
             return Ok(None);
@@ -375,13 +377,13 @@ impl Draft {
             let mut is_late = self.watched_in(id).any(|(key, _)| own.has_missed(key));
             let is_backed = replica.copy_is(id, |copy| {
                 is_late |= Self::is_late(copy, &own, now);
-                copy.backs(&own)
+                own.is_backed_by(copy)
             });
             if !is_backed || is_late && self.attempts < ATTEMPTS_MAX {
                 return Ok(None);
             }
             if !is_late {
-                let pushes = own.take_drafted();
+                let pushes = own.take_pushes();
                 drafts.push((own, pushes));
                 continue;
             }
@@ -423,8 +425,8 @@ impl Draft {
         }
         replica.lock_copies(&self.partitions.keys().copied().collect(), &mut |copies| {
             let is_valid = |copy: &Partition| {
-                let is_current = |(own, _): &(Box<Partition>, _)| {
-                    copy.backs(own)
+                let is_current = |(own, _): &(Box<PartitionDraft>, _)| {
+                    own.is_backed_by(copy)
                         && (self.attempts >= ATTEMPTS_MAX || !Self::is_late(copy, own, now))
                 };
                 let is_unchanged =
@@ -438,7 +440,7 @@ impl Draft {
                     let (own, _) = self.partitions.remove(&copy.id())?;
                     Some((&mut **copy, own))
                 });
-                adopted = Some(Partition::adopt(drafted.collect(), now.wall_ms));
+                adopted = Some(PartitionDraft::adopt(drafted.collect(), now.wall_ms));
             }
         });
         let Some(pushes) = adopted.transpose()? else {
@@ -472,7 +474,7 @@ fn ran<'a>(answer: Bytes, pushes: impl Iterator<Item = &'a Push>) -> Reply {
 
 /// The writes, the reply and the published messages of a request that has run on drafts.
 pub(crate) struct Executed {
-    pub(crate) drafts: Vec<(Box<Partition>, Vec<Push>)>,
+    pub(crate) drafts: Vec<(Box<PartitionDraft>, Vec<Push>)>,
     pub(crate) reply: Reply,
     pub(crate) adds: bool,
     pub(crate) messages: Vec<(Bytes, Bytes)>,

@@ -12,7 +12,7 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Frontier, SentProposals, WriteWait};
-use netdb_store::{InjectedFault, Partition};
+use netdb_store::InjectedFault;
 
 use super::context::StepContext;
 
@@ -163,7 +163,9 @@ impl Prerequisites {
                 let is_exempt = |id| {
                     !view.is_far(*asker)
                         && !context.is_guest(context.me)
-                        && context.replica.copy_is(id, Partition::is_removing)
+                        && context
+                            .replica
+                            .copy_is(id, |copy| copy.rows().is_removing())
                 };
                 let is_over = wait.is_over(&|id, dots| context.lacks(id, dots) && !is_exempt(id));
                 context.fetch_late(wait, FETCH_AFTER, &sources);

@@ -13,14 +13,14 @@ use netdb_replication::{
     RequestError, View, WritePolicy,
 };
 use netdb_store::exchange::Push;
-use netdb_store::{Partition, StoreError};
+use netdb_store::{Partition, PartitionDraft, StoreError};
 
 use crate::inbox::Proposal;
 
 /// Where and when a request runs on a draft.
 pub struct DraftRun<'a> {
     /// The draft of the request's partition.
-    pub draft: &'a mut Partition,
+    pub draft: &'a mut PartitionDraft,
     /// The limits on writes to the draft.
     pub policy: WritePolicy,
     /// The view of the cluster.
@@ -229,13 +229,15 @@ impl dyn Replica + '_ {
     /// A reply from the log with the items that its entry leaves out; none if the copies lack one.
     pub(crate) fn with_items(&self, batch: &DecisionBatch, reply: Reply) -> Option<Reply> {
         batch.with_items(reply, |claim| {
-            self.with_copy(claim.partition, |copy, _| copy.versions(&claim.key).ok())?
+            self.with_copy(claim.partition, |copy, _| {
+                copy.rows().versions(&claim.key).ok()
+            })?
         })
     }
 
     /// The writes of the actors that have lately written to a copy.
     pub(crate) fn recent_writes(&self, id: PartitionId) -> DotSet {
-        self.with_copy(id, |copy, _| copy.of_recent_writers())
+        self.with_copy(id, |copy, _| copy.history().of_recent_writers())
             .unwrap_or_default()
     }
 }

@@ -50,6 +50,7 @@ fn filled(dir: &Path) -> Arc<Fjall> {
         expire_at_ms: None,
     };
     partition
+        .writer()
         .write(Bytes::from_static(b"a"), put, None, 1)
         .unwrap();
     engine.put_metadata(b"a note").unwrap();

@@ -65,8 +65,10 @@ impl Announcer {
                 continue;
             }
             for copy in shard.lock().partitions().filter(|of| of.id() != SYSTEM) {
-                if self.hashes.lock().insert(copy.id(), copy.hash()) != Some(copy.hash()) {
-                    writes.push((copy.id(), copy.of_recent_writers()));
+                if self.hashes.lock().insert(copy.id(), copy.clock().hash())
+                    != Some(copy.clock().hash())
+                {
+                    writes.push((copy.id(), copy.history().of_recent_writers()));
                 }
             }
         }

@@ -181,7 +181,7 @@ impl IncomingRows {
     fn would_tear(&self, rows: &EarlyRows) -> bool {
         let (id, view) = (rows.partition(), self.copies.view());
         let tears = |copy: &Partition| {
-            matches!(rows, EarlyRows::FullEnd(_)) && !copy.is_whole()
+            matches!(rows, EarlyRows::FullEnd(_)) && !copy.rows().is_whole()
                 || rows.bring_writes_of(|name| view.may_be_group(name), copy)
         };
         id != SYSTEM && view.group(id).should_hold && self.copies.copy_is(id, tears)
@@ -429,7 +429,7 @@ impl IncomingRows {
         });
         let writes = pushes.iter().map(|one| &*one.push);
         let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
-        let is_behind = here.is_behind();
+        let is_behind = here.rows().is_behind();
         let mut lengths = self.lengths_after(here, call.now(), pushes, &applied);
         let view = self.copies.current_view();
         let mut is_drafting = shard.is_drafting(&view, &self.inbox, partition);
@@ -531,7 +531,7 @@ impl IncomingRows {
     ) -> Vec<(usize, u64)> {
         let asks = |one: &ReceivedPush| one.review == Review::Length;
         let is_asked = pushes.iter().any(asks)
-            && (!copy.is_removing() || copy.hides_removal())
+            && (!copy.rows().is_removing() || copy.rows().hides_removal())
             && !self.copies.breaks(InjectedFault::LeaveOverlaps);
         let Some(last) = pushes.last().filter(|_| is_asked) else {
             return Vec::new();
@@ -562,7 +562,9 @@ impl IncomingRows {
         copy.meet(&view.group(id).receivers(), false);
         let removals = (overlap.settle(&view, copy, call.now().wall_ms)).unwrap_or_default();
         if removals.is_empty() {
-            return shard.quorums.confirm_push(call, overlap, copy.is_behind());
+            return shard
+                .quorums
+                .confirm_push(call, overlap, copy.rows().is_behind());
         }
         #[cfg(feature = "testing")]
         self.inbox.observe_removals(&overlap, copy, &removals);
@@ -578,7 +580,7 @@ impl IncomingRows {
         };
         let client = &mut || client.take();
         let task = &mut Task::new(call.again(), id, consistency, &view, client);
-        let needs = task.needs(0, copy.is_behind());
+        let needs = task.needs(0, copy.rows().is_behind());
         let reply = (shard.quorums).replicate(task, removals, None, needs, Reply::Deleted(None));
         conclude(task, Ok(reply));
     }

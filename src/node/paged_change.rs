@@ -54,7 +54,7 @@ impl<'a> PagedChange<'a> {
                 ..head
             },
             length,
-            stored: StringPages::of(copy, row, head),
+            stored: StringPages::of(copy.rows(), row, head),
             undivided,
             pages: BTreeMap::new(),
         })

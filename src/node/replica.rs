@@ -101,7 +101,7 @@ impl Replica for LocalReplica {
     }
 
     fn fingerprint(&self, copy: &Partition, now: Now, key: &Bytes) -> Reply {
-        fingerprint(copy, now, key).unwrap_or_else(Reply::Failed)
+        fingerprint(copy.keys(), now, key).unwrap_or_else(Reply::Failed)
     }
 
     fn merge(&self, call: &mut Call<'_>, pushes: Vec<&Push>) -> Result<(), StoreError> {
@@ -139,7 +139,7 @@ impl Replica for LocalReplica {
                     bytes,
                     shard
                         .partition(task.partition)
-                        .is_some_and(Partition::is_behind),
+                        .is_some_and(|copy| copy.rows().is_behind()),
                 );
                 shard.quorums.await_disk(task, needs, reply)
             });
@@ -308,7 +308,7 @@ impl Replica for LocalReplica {
 /// The time at which a request finds its key in a draft.
 fn time_for(run: &DraftRun<'_>, request: &Request) -> Now {
     let wall_ms = request.key().map_or(run.now.wall_ms, |key| {
-        run.draft.time_in_draft(key, run.now.wall_ms)
+        run.draft.time_for(key, run.now.wall_ms)
     });
     Now { wall_ms, ..run.now }
 }
@@ -323,7 +323,7 @@ fn on_draft<T>(
     let call = Call::new(now, effects);
     let task = &mut Task::new(
         call,
-        run.draft.id(),
+        run.draft.copy().id(),
         Consistency::default(),
         run.view,
         client,

@@ -110,7 +110,7 @@ impl Sweeper {
         let round = self.round(call.now());
         if self.copies.gate().why_refused(true).is_none()
             && let Some(copy) = self.copies.shard_of(id).lock().partitions.get_mut(&id)
-            && !copy.is_behind()
+            && !copy.rows().is_behind()
         {
             self.step(call, &round, copy);
         }
@@ -161,7 +161,8 @@ impl Sweeper {
         let (removal, duties) = self.plan(call, round, copy);
         let mut swept = Swept::default();
         let authorship = Authorship::of(
-            copy.has_reported(&removal)
+            copy.expirer()
+                .has_reported(&removal)
                 .then_some(Authorship::REPORTED_EXPIRY),
         );
         let done = swept.sweep(copy, &removal, duties);
@@ -190,7 +191,11 @@ impl Sweeper {
         let (now, leases) = (call.now(), self.copies.leases());
         let lag = leases.staleness(now.mono, copy.id())?;
         let known_ms = earlier_ms(now.wall_ms, lag).saturating_sub(MAX_DRIFT_MS);
-        if !lag.is_zero() && copy.may_expire_between(known_ms, now.wall_ms + LEASE_AHEAD_MS) {
+        if !lag.is_zero()
+            && copy
+                .keys()
+                .may_expire_between(known_ms, now.wall_ms + LEASE_AHEAD_MS)
+        {
             leases.demand(call, now.mono);
         }
         Some(lag)

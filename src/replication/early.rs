@@ -37,7 +37,7 @@ impl EarlyRows {
             }
             // An incomplete copy serves no reads, and the log may be waiting for this full sync.
             Self::FullEnd(end) => {
-                copy.is_whole()
+                copy.rows().is_whole()
                     && end
                         .clock
                         .entries()

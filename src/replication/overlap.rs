@@ -191,7 +191,9 @@ impl Overlap {
             && !self.generation.is_empty()
             && Name::collection_of(&self.push.key).is_some()
             && !copy.breaks(InjectedFault::CountAcrossExpiry)
-            && let Ok(generation) = copy.generation(&key_of(&self.push.key), own.hlc.wall_ms())
+            && let Ok(generation) = copy
+                .keys()
+                .generation(&key_of(&self.push.key), own.hlc.wall_ms())
         {
             self.generation = generation;
         }
@@ -280,13 +282,16 @@ impl Overlap {
                 continue;
             }
             // A collection that the writer has not seen must go as a whole, however large it is.
-            let all = usize::try_from(copy.elements(kind, &key)?.rows).unwrap_or(usize::MAX);
+            let all = usize::try_from(copy.keys().elements(kind, &key)?.rows).unwrap_or(usize::MAX);
             if all > 0 {
                 let (collection, count) = (
                     kind.collection(&key),
                     if is_own { ELEMENTS_MAX } else { all },
                 );
-                rows.extend(copy.row_names(&collection, Some(&collection), count)?);
+                rows.extend(
+                    copy.rows()
+                        .row_names(&collection, Some(&collection), count)?,
+                );
             }
         }
         Ok(rows)
@@ -307,6 +312,7 @@ impl Overlap {
             && self.losers.contains(own)
             && !copy.breaks(InjectedFault::RemoveLastValue)
             && copy
+                .rows()
                 .versions(&self.push.key)?
                 .dots()
                 .all(|dot| self.losers.contains(dot))
@@ -334,7 +340,7 @@ impl Overlap {
         // A deletion that is ordered after one element of another command must also remove that
         // command's other elements.
         for row in self.deleted_rows(copy)? {
-            let versions = copy.versions(&row)?;
+            let versions = copy.rows().versions(&row)?;
             if versions.claims().next().is_some() {
                 continue;
             }
@@ -354,7 +360,7 @@ impl Overlap {
         }
         let mut removals = Vec::new();
         for row in rows {
-            removals.append(&mut copy.remove_versions(row, &self.losers, wall_ms)?);
+            removals.append(&mut copy.writer().remove_versions(row, &self.losers, wall_ms)?);
         }
         Ok(removals)
     }
@@ -488,7 +494,7 @@ impl Overlap {
     pub fn meet_key(&mut self, view: &View, copy: &Partition) -> Result<(), StoreError> {
         if self.ends_deletion() {
             for row in self.deleted_rows(copy)? {
-                self.meet_element(view, &copy.versions(&row)?);
+                self.meet_element(view, &copy.rows().versions(&row)?);
             }
         } else if self.sets_expiry()
             && self.was_there.is_none()
@@ -505,18 +511,18 @@ impl Overlap {
     fn meet_expiring_key(&mut self, view: &View, copy: &Partition) -> Result<(), StoreError> {
         let push = Arc::clone(&self.push);
         let key = shared_key_of(&push.key);
-        let versions = copy.versions(&push.key)?;
+        let versions = copy.rows().versions(&push.key)?;
         // A write that has replaced this expiry time had seen it, and so is the later one.
         let Some(own) = versions.get(push.dot) else {
             return Ok(());
         };
-        if copy.has_rows_of_elements(&key)? {
+        if copy.keys().has_rows_of_elements(&key)? {
             // A version that hides more elements must stay, or those elements would return.
             let is_replaced = |(dot, version): &(Dot, &Version)| {
                 view.may_be_group(dot.actor.node) && hides_before(version) <= hides_before(own)
             };
             (versions.iter().filter(is_replaced)).for_each(|(dot, _)| self.losers.add(dot));
-        } else if copy.versions(&value_row(key))?.is_empty()
+        } else if copy.rows().versions(&value_row(key))?.is_empty()
             && copy.clock().base_vector().dominates(&push.context)
         {
             self.was_there = Some(false);

@@ -46,10 +46,11 @@ pub use pages::{StringPages, bytes_of, whole_object, whole_version};
 #[cfg(any(test, feature = "testing"))]
 pub use partition::replicas;
 pub use partition::{
-    Applied, ApplyError, DeltaAnswer, EXPIRE_KEYS_MAX, ExpirySweep, FullChunk, FullSource,
-    KnownRow, LOG_ROW_BYTES, Options, OrderedView, Page, PageSize, Partition, PartitionSnapshot,
-    PartitionStats, Place, PushArrival, RangeApplied, Restore, RestoreEnd, Restored, TakenIn,
-    VisibleKey, WeightCensus, Write, place_of,
+    Applied, ApplyError, DeadActors, DeltaAnswer, EXPIRE_KEYS_MAX, Expirer, ExpirySweep, FullChunk,
+    FullSource, History, Keys, KnownRow, LOG_ROW_BYTES, Options, OrderedView, Page, PageSize,
+    Partition, PartitionDraft, PartitionSnapshot, PartitionStats, Place, PushArrival, RangeApplied,
+    Restore, RestoreEnd, Restored, Rows, TakenIn, VisibleKey, WeightCensus, Write, Writer,
+    place_of,
 };
 pub use verify::verify;
 pub use weights::{ElementMix, Weights};

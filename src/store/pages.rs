@@ -6,17 +6,17 @@ use bytes::Bytes;
 use netdb_core::object::{Object, PagedHead, Version, page_row, pages_of, pages_prefix};
 
 use crate::error::StoreError;
-use crate::partition::Partition;
+use crate::partition::Rows;
 
 /// The pages of one string in a copy or a draft.
 pub struct StringPages<'a> {
-    copy: &'a Partition,
+    copy: &'a Rows,
     prefix: Bytes,
 }
 
 impl<'a> StringPages<'a> {
     /// The pages that belong to a head in the value row of this name.
-    pub fn of(copy: &'a Partition, row: &[u8], head: PagedHead) -> Self {
+    pub fn of(copy: &'a Rows, row: &[u8], head: PagedHead) -> Self {
         let prefix = pages_prefix(row, head.generation);
         Self { copy, prefix }
     }
@@ -52,7 +52,7 @@ impl<'a> StringPages<'a> {
 /// # Errors
 /// [`StoreError::Unreadable`].
 pub fn bytes_of(
-    copy: &Partition,
+    copy: &Rows,
     row: &[u8],
     version: &Version,
     wanted: Range<usize>,
@@ -67,22 +67,18 @@ pub fn bytes_of(
 ///
 /// # Errors
 /// [`StoreError::Unreadable`].
-pub fn whole_version(
-    copy: &Partition,
-    row: &[u8],
-    version: Version,
-) -> Result<Version, StoreError> {
+pub fn whole_version(copy: &Rows, row: &[u8], version: Version) -> Result<Version, StoreError> {
     Ok(match version.head() {
         Some(_) => version.with_value(bytes_of(copy, row, &version, 0..version.length())?),
         None => version,
     })
 }
 
-/// The [object](Partition::object) of a value row, with whole strings in place of the heads that count.
+/// The [object](Rows::object) of a value row, with whole strings in place of the heads that count.
 ///
 /// # Errors
 /// [`StoreError::Unreadable`].
-pub fn whole_object(copy: &Partition, row: &[u8]) -> Result<Object, StoreError> {
+pub fn whole_object(copy: &Rows, row: &[u8]) -> Result<Object, StoreError> {
     let mut object = copy.object(row)?;
     if object.versions.heads().next().is_some() {
         let all = &object.versions;

@@ -145,15 +145,13 @@ fn only_plain_data_shows_its_fields() {
 }
 
 #[test]
-fn only_the_adapters_and_the_partition_are_exempt() {
+fn only_the_adapters_are_exempt() {
     let found = |path, name: &str| {
         let text = format!("struct {name} {{ pub a: A, b: B }}");
         violations(&sources(&[(path, &text)])).len()
     };
     assert_eq!(found("embed/a.rs", "Adapter"), 0);
-    assert_eq!(found("store/a.rs", "Partition"), 0);
-    assert_eq!(found("store/a.rs", "Partitions"), 1);
-    assert_eq!(found("lua/a.rs", "Partition"), 1);
+    assert_eq!(found("store/a.rs", "Partition"), 1);
 }
 
 #[test]

@@ -11,13 +11,8 @@ pub const METHODS_MAX: usize = 80;
 /// Maximum number of files with such blocks.
 pub const FILES_MAX: usize = 10;
 
-/// Beginnings of the names (`folder::Type `) to which the rules do not apply. The space ends a name.
-const EXEMPT: &[&str] = &[
-    // The frozen API of earlier releases.
-    "embed::",
-    // Will be cut together with the path of a write.
-    "store::Partition ",
-];
+/// The rules do not apply to the types of this folder: the frozen API of earlier releases.
+const EXEMPT: &str = "embed::";
 
 /// Types through which a shared reference can change a field, apart from the atomics.
 const LOCKS: &[&str] = &[
@@ -56,7 +51,7 @@ pub fn violations(sources: &[Source]) -> Vec<String> {
         let faults = [it.excess(), it.scattering(), it.exposure()];
         wrong.extend(faults.iter().flatten().map(|why| format!("{name} {why}")));
     }
-    wrong.retain(|line| !EXEMPT.iter().any(|name| line.starts_with(name)));
+    wrong.retain(|line| !line.starts_with(EXEMPT));
     wrong
 }
 

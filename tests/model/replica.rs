@@ -12,7 +12,7 @@ use netdb_core::placement::PartitionId;
 use netdb_store::engine::{Engine, Simulated};
 use netdb_store::exchange::{Delta, Digest, FullEnd, FullRequest, FullRows, Push};
 use netdb_store::{
-    Applied, DeltaAnswer, FullChunk, Partition, Refusal, StoreError, Write as Operation,
+    Applied, DeltaAnswer, FullChunk, FullSource, Partition, Refusal, StoreError, Write as Operation,
 };
 
 use super::ghost::{
@@ -295,9 +295,10 @@ impl Replica {
             .as_ref()
             .map(|token| token.context.iter().copied().collect::<VersionVector>());
         let wall_ms = depth * STEP_MS;
-        let written = self
-            .partition
-            .write(key_bytes(key), operation, context.as_ref(), wall_ms);
+        let written =
+            self.partition
+                .writer()
+                .write(key_bytes(key), operation, context.as_ref(), wall_ms);
         let mut push = match written {
             Ok(Some(push)) => push,
             Ok(None) => {
@@ -467,7 +468,7 @@ impl Replica {
         }
         let mutation = self.scenario.mutation;
         let clock = self.partition.clock();
-        match self.partition.delta(digest) {
+        match self.partition.history().delta(digest) {
             DeltaAnswer::Nothing | DeltaAnswer::Unsure => Sent::default(),
             DeltaAnswer::Delta(mut delta) => {
                 if let Some(mutation) = mutation {
@@ -550,7 +551,7 @@ impl Replica {
     }
 
     fn pieces(&self, request: &FullRequest, session: u64) -> Vec<Body> {
-        let source = self.partition.full_source(request, session);
+        let source = FullSource::of(self.partition.rows(), request, session);
         let mut source = source.expect("a partition that is well");
         let mut bodies = Vec::new();
         let mut first = None;
@@ -578,7 +579,7 @@ impl Replica {
     }
 
     fn object(&self, key: Key) -> Object {
-        let object = self.partition.object(&key_bytes(key));
+        let object = self.partition.rows().object(&key_bytes(key));
         object.expect("a readable disk")
     }
 
@@ -639,7 +640,7 @@ impl Replica {
             residual_rows: stats.residual_rows,
             log: Vec::new(),
             frontier: Vec::new(),
-            fingerprint: self.partition.fingerprint(),
+            fingerprint: self.partition.rows().fingerprint(),
             known: self.known.clone(),
             stage: self.stage,
             durable: self.durable.clone(),
@@ -675,7 +676,7 @@ impl Replica {
                 asker: ActorId::default(),
                 clock: all.iter().copied().filter(|other| other != dot).collect(),
             };
-            let DeltaAnswer::Delta(delta) = self.partition.delta(&digest) else {
+            let DeltaAnswer::Delta(delta) = self.partition.history().delta(&digest) else {
                 continue;
             };
             view.log.push(*dot);

@@ -19,7 +19,8 @@ use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_store::engine::{Engine, Simulated};
 use netdb_store::exchange::{FullRequest, Push};
 use netdb_store::{
-    Applied, DeltaAnswer, FullChunk, InjectedFault, Options, Partition, Write as Operation,
+    Applied, DeltaAnswer, FullChunk, FullSource, InjectedFault, Options, Partition,
+    Write as Operation,
 };
 use stateright::{Checker, HasDiscoveries, Model, Property};
 
@@ -206,7 +207,10 @@ impl World {
             amount: Decimal::from(1),
             gone_before_ms: 0,
         };
-        let written = node.partition.write(COUNTER.into(), add, None, NOON_MS);
+        let written = node
+            .partition
+            .writer()
+            .write(COUNTER.into(), add, None, NOON_MS);
         let push = written.expect("a healthy disk").expect("an addition");
         node.known.insert(self.additions);
         self.additions += 1;
@@ -228,7 +232,7 @@ impl World {
         let [source, asker] = self.nodes.get_disjoint_mut([from, to]).expect("two nodes");
         loop {
             let digest = asker.partition.digest();
-            let applied = match source.partition.delta(&digest) {
+            let applied = match source.partition.history().delta(&digest) {
                 DeltaAnswer::Nothing | DeltaAnswer::Unsure => break,
                 DeltaAnswer::Delta(delta) => asker.partition.apply_delta(delta, NOON_MS),
                 DeltaAnswer::Full => pull_full(source, asker),
@@ -267,7 +271,11 @@ impl World {
                 .iter()
                 .map(|node| {
                     let partition = &node.partition;
-                    (node.id, partition.digest(), partition.closing_answer())
+                    (
+                        node.id,
+                        partition.digest(),
+                        partition.dead_actors().closing_answer(),
+                    )
                 })
                 .collect();
             for node in replicas.iter_mut() {
@@ -312,7 +320,11 @@ impl World {
     fn look(&self) -> String {
         let mut look = String::new();
         for node in &self.nodes {
-            let object = node.partition.object(COUNTER).expect("a readable disk");
+            let object = node
+                .partition
+                .rows()
+                .object(COUNTER)
+                .expect("a readable disk");
             let stats = node.partition.stats();
             let _ = write!(
                 look,
@@ -338,7 +350,7 @@ impl World {
 
 impl Replica {
     fn shown(&self) -> String {
-        let shown = self.partition.read(COUNTER, NOON_MS);
+        let shown = self.partition.rows().read(COUNTER, NOON_MS);
         let shown = shown.expect("a readable disk");
         shown.map_or("0".into(), |version| {
             String::from_utf8_lossy(&version.value).into_owned()
@@ -365,7 +377,7 @@ fn pull_full(source: &Replica, asker: &mut Replica) -> Result<Applied, netdb_sto
         asker: asker.partition.actor(),
         clock: asker.partition.clock().clone(),
     };
-    let mut source = source.partition.full_source(&request, 1)?;
+    let mut source = FullSource::of(source.partition.rows(), &request, 1)?;
     for sequence in 0.. {
         match source.chunk(sequence)? {
             Some(FullChunk::Rows(rows)) => drop(asker.partition.stage(rows)),

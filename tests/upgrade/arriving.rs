@@ -11,7 +11,9 @@ use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_disk::Fjall;
 use netdb_store::engine::Engine;
 use netdb_store::exchange::{FullRequest, NameRange};
-use netdb_store::{Applied, FullChunk, MemoryBudget, Options, Partition, TakenIn, Write, verify};
+use netdb_store::{
+    Applied, FullChunk, FullSource, MemoryBudget, Options, Partition, TakenIn, Write, verify,
+};
 use tempfile::TempDir;
 
 const ARRIVING: &str = concat!(
@@ -59,7 +61,10 @@ fn put(partition: &mut Partition, n: usize) {
         value: key(n),
         expire_at_ms: None,
     };
-    partition.write(key(n), put, None, NOON_MS).unwrap();
+    partition
+        .writer()
+        .write(key(n), put, None, NOON_MS)
+        .unwrap();
 }
 
 pub fn unpack(sample: &str) -> TempDir {
@@ -86,10 +91,11 @@ fn what_was_being_removed_goes_on() {
     let directory = unpack(REMOVING);
     let (engine, mut partition) = open(directory.path(), 3);
     let check = || verify(engine.reader(), PARTITION, options().keyspace).unwrap();
-    assert!(partition.is_removing());
+    assert!(partition.rows().is_removing());
     let left = check().keys;
     assert!(left > 1 && left < KEYS as u64, "{left}");
-    let shows = |partition: &Partition, n| partition.read(&key(n), NOON_MS).unwrap().is_some();
+    let shows =
+        |partition: &Partition, n| partition.rows().read(&key(n), NOON_MS).unwrap().is_some();
     for n in 0..KEYS {
         assert_eq!(
             shows(&partition, n),
@@ -129,12 +135,12 @@ fn what_was_being_taken_in_goes_on() {
     let directory = unpack(ARRIVING);
     let (engine, mut partition) = open(directory.path(), 3);
     let check = || verify(engine.reader(), PARTITION, options().keyspace).unwrap();
-    assert!(partition.is_arriving());
+    assert!(partition.rows().is_arriving());
     assert!(check().keys < KEYS as u64);
     while partition.take_in(NOON_MS).unwrap() != TakenIn::Nothing {}
     assert_eq!(check().keys, KEYS as u64);
     for n in 0..KEYS {
-        let found = partition.read(&key(n), NOON_MS).unwrap().unwrap();
+        let found = partition.rows().read(&key(n), NOON_MS).unwrap().unwrap();
         assert_eq!(found.value, key(n));
     }
 }
@@ -152,7 +158,7 @@ fn record() {
         asker: other.actor(),
         clock: Clock::new(),
     };
-    let mut source = one.full_source(&request, 1).unwrap();
+    let mut source = FullSource::of(one.rows(), &request, 1).unwrap();
     for sequence in 0.. {
         match source.chunk(sequence).unwrap().unwrap() {
             FullChunk::Rows(rows) => drop(other.stage(rows).unwrap()),

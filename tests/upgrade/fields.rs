@@ -28,7 +28,7 @@ fn fill() -> TempDir {
     let (engine, mut partition) = open(directory.path(), 1);
     let mut write = |field: &str, write| {
         let row = element_row(&Hash.collection(b"key"), field.as_bytes());
-        partition.write(row, write, None, NOON_MS).unwrap();
+        partition.writer().write(row, write, None, NOON_MS).unwrap();
     };
     for field in ["plain", "text", "5"] {
         let put = Write::Put {
@@ -50,9 +50,12 @@ fn check(directory: &Path) {
     let (engine, partition) = open(directory, 2);
     verify(engine.reader(), PARTITION, options().keyspace).unwrap();
     for (later_ms, count) in [(0, 3), (1, 2), (2, 1)] {
-        let expiry = partition.expiry(b"key", NOON_MS + later_ms).unwrap();
+        let expiry = partition.keys().expiry(b"key", NOON_MS + later_ms).unwrap();
         assert_eq!(
-            partition.count_elements(Hash, b"key", &expiry).unwrap(),
+            partition
+                .keys()
+                .count_elements(Hash, b"key", &expiry)
+                .unwrap(),
             count
         );
     }

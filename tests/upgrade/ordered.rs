@@ -34,7 +34,7 @@ const TICKET: Ticket = Ticket {
 fn fill(directory: &Path) {
     let (engine, mut partition) = open(directory, 1);
     let stamp = partition.position_stamp();
-    let mut write = |row, write| drop(partition.write(row, write, None, NOON_MS).unwrap());
+    let mut write = |row, write| drop(partition.writer().write(row, write, None, NOON_MS).unwrap());
     let put = |value| Write::Put {
         value,
         expire_at_ms: None,
@@ -94,7 +94,10 @@ fn check(directory: &Path) {
     let (engine, partition) = open(directory, 2);
     verify(engine.reader(), PARTITION, options().keyspace).unwrap();
     let value_at = |kind, key: &[u8], rank| {
-        let view = partition.ordered(kind, key, &Expiry::default()).unwrap();
+        let view = partition
+            .keys()
+            .ordered(kind, key, &Expiry::default())
+            .unwrap();
         view.element(&view.keys(false, rank, 1).unwrap()[0])
             .unwrap()
             .unwrap()
@@ -105,7 +108,7 @@ fn check(directory: &Path) {
         Score::of_value(&value_at(SortedSet, b"scores", 0)),
         Score::new(0.5)
     );
-    assert_eq!(partition.claims(u64::MAX, 1).unwrap()[0].1, TICKET);
+    assert_eq!(partition.keys().claims(u64::MAX, 1).unwrap()[0].1, TICKET);
 
     let mut file = BytesMut::from(&fs::read(directory.join("backup")).unwrap()[..]);
     assert!(file.starts_with(b"netdb backup\r\n\x02\0"));

@@ -9,7 +9,6 @@ use netdb_core::clock::{Clock, DotSet};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Frontier, GroupId, WithinGroup, WriteWait};
-use netdb_store::Partition;
 
 use crate::context::{DECISION_WAIT, StepContext, decided_in};
 use crate::leader::Leadership;
@@ -65,7 +64,11 @@ impl Mending {
         if tear != self.tear {
             // A full sync is merged in steps, and its decisions enter the copy's clock with the last step.
             let mut ids = context.scope.partitions(context.keyspace);
-            if ids.any(|id| context.replica.copy_is(id, Partition::is_taking_in)) {
+            if ids.any(|id| {
+                context
+                    .replica
+                    .copy_is(id, |copy| copy.rows().is_taking_in())
+            }) {
                 return;
             }
             *self = Self::default();

@@ -11,7 +11,6 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::Raft;
 use netdb_replication::{Fitness, GroupFate, LossReason, SelfReport};
-use netdb_store::Partition;
 
 use super::{GroupSeat, RaftGroup};
 use crate::context::{DECISION_WAIT, StepContext};
@@ -68,11 +67,14 @@ impl RaftGroup {
                 context.owners.is_owner,
                 view.wants_group()
                     && view.has_one_set_of_owners
-                    && context.replica.any_copy(Partition::is_rebuilding),
+                    && context.replica.any_copy(|copy| copy.rows().is_rebuilding()),
             ),
             Part(id) => (
                 context.owners.is_owner || self.seat.as_ref().is_some_and(GroupSeat::is_needed),
-                context.is_insider && context.replica.copy_is(id, Partition::is_rebuilding),
+                context.is_insider
+                    && context
+                        .replica
+                        .copy_is(id, |copy| copy.rows().is_rebuilding()),
             ),
         };
         let is_going = context.presence.is_stopping() || !context.scope.stays(view, view.me);

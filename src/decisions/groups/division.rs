@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use netdb_core::machine::Now;
 use netdb_replication::{Call, Effect, GroupId, GroupNote, Note, RecoverError};
-use netdb_store::Partition;
 use netdb_store::engine::EngineError;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -74,8 +73,8 @@ impl Groups {
         let (engine, me) = (replica.storage().engine(), replica.view().me);
         let read = |scope: GroupScope| {
             let has_lost_data = match scope {
-                Whole => replica.any_copy(Partition::is_rebuilding),
-                Part(id) => replica.copy_is(id, Partition::is_rebuilding),
+                Whole => replica.any_copy(|copy| copy.rows().is_rebuilding()),
+                Part(id) => replica.copy_is(id, |copy| copy.rows().is_rebuilding()),
             };
             let mut group = RaftGroup::new(&engine, scope, random, params.generation);
             group.recall(me, scope, has_lost_data.then(|| random.rotate_left(32)))?;

@@ -11,7 +11,7 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_replication::WritePolicy;
 use netdb_store::exchange::Push;
-use netdb_store::{Partition, StoreError};
+use netdb_store::{PartitionDraft, StoreError};
 
 use crate::context::StepContext;
 
@@ -42,7 +42,7 @@ pub(crate) enum NoDraft {
 pub(crate) struct DraftsAhead {
     group: NodeId,
     /// The drafts that no turn is using.
-    drafts: BTreeMap<PartitionId, Box<Partition>>,
+    drafts: BTreeMap<PartitionId, Box<PartitionDraft>>,
     issued: BTreeMap<PartitionId, Issued>,
     /// The partitions for which the inbox says that this node is drafting.
     drafting: BTreeSet<PartitionId>,
@@ -67,7 +67,7 @@ impl DraftsAhead {
         context: &StepContext<'_>,
         id: PartitionId,
         pending: impl Iterator<Item = &'a Push>,
-    ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
+    ) -> Result<(Box<PartitionDraft>, WritePolicy), NoDraft> {
         if !context.scope.has(id) {
             return Err(NoDraft::NotNow);
         }
@@ -79,10 +79,10 @@ impl DraftsAhead {
             if !context.is_alone() && self.drafting.insert(id) {
                 context.inbox.set_drafting(id, true);
             }
-            let kept = kept.filter(|draft| copy.backs(draft) && draft.is_up_to_date());
+            let kept = kept.filter(|draft| draft.is_backed_by(copy) && draft.is_up_to_date());
             let is_new = kept.is_none();
             Ok((
-                kept.map_or_else(|| copy.draft(salt), Ok)
+                kept.map_or_else(|| PartitionDraft::of(copy, salt), Ok)
                     .map_err(NoDraft::Store)?,
                 policy,
                 is_new,
@@ -98,21 +98,21 @@ impl DraftsAhead {
             last: (0, 0),
             bytes: 0,
         });
-        let has_all = draft.clock().base(issued.actor) >= issued.last.0;
+        let has_all = draft.copy().clock().base(issued.actor) >= issued.last.0;
         let pending = (!has_all).then_some(pending).into_iter().flatten();
         let pending = Vec::from_iter(pending.filter(|push| push.partition == id));
         (draft.go_ahead(issued.actor, &pending, context.now.wall_ms)).map_err(NoDraft::Store)?;
         issued.bytes = 0;
-        let is_whole = draft.clock().base(issued.actor) == issued.last.0;
+        let is_whole = draft.copy().clock().base(issued.actor) == issued.last.0;
         is_whole.then_some((draft, policy)).ok_or(NoDraft::Lost)
     }
 
     /// Takes a draft back, whose `pushes` become part of the entry with this index.
-    pub(crate) fn keep(&mut self, draft: Box<Partition>, pushes: &[Push], index: u64) {
-        self.note_written(draft.id(), pushes, index);
-        let issued = self.issued.get(&draft.id());
+    pub(crate) fn keep(&mut self, draft: Box<PartitionDraft>, pushes: &[Push], index: u64) {
+        self.note_written(draft.copy().id(), pushes, index);
+        let issued = self.issued.get(&draft.copy().id());
         if issued.is_some_and(|issued| issued.bytes < DRAFTED_BYTES_MAX) {
-            self.drafts.insert(draft.id(), draft);
+            self.drafts.insert(draft.copy().id(), draft);
         }
     }
 

@@ -8,7 +8,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::{
     ConsistencyLevel, Effect, ProposalResult, Request, RequestError, TURN_MAX, WritePolicy,
 };
-use netdb_store::Partition;
+use netdb_store::PartitionDraft;
 
 use super::ahead::NoDraft;
 use super::{Leadership, QueuedProposal, RunningTurn};
@@ -152,7 +152,7 @@ impl Leadership {
         // The removal of a large key ends by itself, and Redis too lets clients wait for it.
         if !is_stuck
             && self.parked.iter_mut().any(is_old)
-            && context.replica.any_copy(Partition::is_removing)
+            && context.replica.any_copy(|copy| copy.rows().is_removing())
         {
             self.parked
                 .iter_mut()
@@ -185,13 +185,13 @@ impl Leadership {
         context: &StepContext<'_>,
         raft: &GroupRaft,
         id: PartitionId,
-    ) -> Result<(Box<Partition>, WritePolicy), NoDraft> {
+    ) -> Result<(Box<PartitionDraft>, WritePolicy), NoDraft> {
         let mut draft = self
             .drafts
             .take(context, id, super::pending(raft, self.open.as_ref()));
         self.is_lost |= matches!(draft, Err(NoDraft::Lost));
         if let Some((draft, _)) = draft.as_mut().ok().filter(|_| !context.is_alone()) {
-            self.settle_conflicts(context, raft, draft);
+            self.settle_conflicts(context, raft, draft.copy_mut());
         }
         draft
     }
@@ -255,10 +255,10 @@ impl Leadership {
         let reply = replies.next().unwrap_or_else(|| {
             replica.execute(context.run_on(&mut draft, policy), request.clone())
         });
-        if !replica.copy_is(id, |copy| copy.backs(&draft)) {
+        if !replica.copy_is(id, |copy| draft.is_backed_by(copy)) {
             return Some(queued);
         }
-        let pushes = draft.take_drafted();
+        let pushes = draft.take_pushes();
         let reply = context
             .returned
             .borrow_mut()

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use netdb_core::clock::Dot;
 use netdb_core::object::key_of;
 use netdb_replication::Overlap;
-use netdb_store::Partition;
+use netdb_store::PartitionDraft;
 
 /// The change of one list by one decision.
 struct ListChange {
@@ -28,7 +28,7 @@ pub(super) struct ListChanges(VecDeque<ListChange>);
 
 impl ListChanges {
     /// Notes what a decision with the last write `dot` has made of a draft's lists. Its entry will get `index`.
-    pub(super) fn add(&mut self, draft: &mut Partition, dot: Dot, index: u64) {
+    pub(super) fn add(&mut self, draft: &mut PartitionDraft, dot: Dot, index: u64) {
         let change = |(key, at_ms, growth)| ListChange {
             key,
             dot,

@@ -53,9 +53,9 @@ impl Leadership {
         let mut pushes = Vec::new();
         for (mut draft, mut own) in executed.drafts {
             #[cfg(feature = "testing")]
-            context.inbox.observe(request, &draft, &own);
+            context.inbox.observe(request, draft.copy(), &own);
             if let Some(used) = &mut open.used {
-                used.insert(draft.id());
+                used.insert(draft.copy().id());
             }
             if let Some(last) = own.last() {
                 self.list_changes.add(&mut draft, last.dot, index);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{Reply, RequestError, WritePolicy};
-use netdb_store::{Authorship, InjectedFault, Partition, StoreError};
+use netdb_store::{Authorship, InjectedFault, PartitionDraft, StoreError};
 
 use super::ahead::NoDraft;
 use super::{Leadership, RunningTurn};
@@ -56,7 +56,7 @@ impl Leadership {
         raft: &GroupRaft,
         turn: u64,
         id: PartitionId,
-    ) -> Result<Option<(Box<Partition>, WritePolicy)>, StoreError> {
+    ) -> Result<Option<(Box<PartitionDraft>, WritePolicy)>, StoreError> {
         if self.running(turn).is_none() {
             return Ok(None);
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, NodeId};
+use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
@@ -57,12 +57,12 @@ impl BareStore {
 }
 
 fn value(copy: &Partition, key: &[u8], now: Now) -> Bytes {
-    let version = copy.read(key, now.wall_ms).unwrap();
+    let version = copy.rows().read(key, now.wall_ms).unwrap();
     version.map(|version| version.value).unwrap_or_default()
 }
 
-/// Runs an append. The length in the reply tells its place among all appends.
-fn append(copy: &mut Partition, is_draft: bool, request: Request, now: Now) -> Reply {
+/// The write of an append to `copy`, with its key.
+fn append(copy: &Partition, request: Request, now: Now) -> (Bytes, Write) {
     let Request::Update {
         key,
         change: Change::Append { tail },
@@ -71,17 +71,16 @@ fn append(copy: &mut Partition, is_draft: bool, request: Request, now: Now) -> R
         panic!("the tests only append: {request:?}")
     };
     let value = Bytes::from([value(copy, &key, now), tail].concat());
-    let length = value.len();
+
     let put = Write::Put {
         value,
         expire_at_ms: None,
     };
-    let dot = if is_draft {
-        copy.write_draft(vec![(key, put)], now.wall_ms).unwrap()
-    } else {
-        let push = copy.write(key, put, None, now.wall_ms).unwrap();
-        push.map(|push| push.dot)
-    };
+    (key, put)
+}
+
+/// The reply to an append. Its length tells the place among all appends.
+fn appended(length: usize, dot: Option<Dot>) -> Reply {
     Reply::Changed(Changed {
         done: true,
         length,
@@ -126,7 +125,12 @@ impl Replica for BareStore {
     }
 
     fn execute(&self, run: DraftRun<'_>, request: Request) -> Reply {
-        append(run.draft, true, request, run.now)
+        let (key, put) = append(run.draft.copy(), request, run.now);
+        let length = put.bytes();
+        appended(
+            length,
+            run.draft.write(vec![(key, put)], run.now.wall_ms).unwrap(),
+        )
     }
 
     fn fingerprint(&self, copy: &Partition, now: Now, key: &Bytes) -> Reply {
@@ -143,7 +147,11 @@ impl Replica for BareStore {
     fn fetch(&self, _call: &mut Call<'_>, _from: NodeId, _partitions: Vec<PartitionId>) {}
 
     fn run_alone(&self, call: &mut Call<'_>, proposal: Proposal) {
-        let reply = append(&mut self.copy.lock(), false, proposal.request, call.now());
+        let (copy, now) = (&mut *self.copy.lock(), call.now());
+        let (key, put) = append(copy, proposal.request, now);
+        let length = put.bytes();
+        let push = copy.writer().write(key, put, None, now.wall_ms).unwrap();
+        let reply = appended(length, push.map(|push| push.dot));
         call.extend(proposal.client.map(|client| client.reply(reply)));
     }
 }

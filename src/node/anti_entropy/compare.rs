@@ -119,7 +119,7 @@ impl AntiEntropy {
             let meant = shard.partitions().filter(|p| is_meant(p));
             hashes.extend(meant.map(|partition| PartitionHash {
                 partition: partition.id(),
-                hash: partition.sync_hash(),
+                hash: partition.dead_actors().sync_hash(),
             }));
         }
         hashes.sort_unstable_by_key(|hash| hash.partition);

@@ -39,7 +39,7 @@ impl AntiEntropy {
                     Ok(promises) => has_promises |= promises,
                     Err(error) => call.storage_failed(*id, &error),
                 }
-                let mut actors = partition.actors_to_close();
+                let mut actors = partition.dead_actors().actors_to_close();
                 actors.retain(|actor| !has_former_members || partition.clock().top(*actor) > 0);
                 gaps.extend((!actors.is_empty()).then_some((*id, actors)));
             }
@@ -81,7 +81,7 @@ impl AntiEntropy {
                 Ok(()) if mutual => call.send(
                     from,
                     PeerMessage::Closing {
-                        closing: partition.closing_answer(),
+                        closing: partition.dead_actors().closing_answer(),
                         mutual: false,
                     },
                 ),
@@ -93,7 +93,7 @@ impl AntiEntropy {
 
 /// Tells a peer this node's state of closing dead actors; nearly always there is none.
 pub(super) fn tell_closing(call: &mut Call<'_>, to: NodeId, copy: &Partition) {
-    if let Some(closing) = copy.closing() {
+    if let Some(closing) = copy.dead_actors().closing() {
         call.send(
             to,
             PeerMessage::Closing {

@@ -23,7 +23,7 @@ impl AntiEntropy {
     /// Starts the install timer if a copy has rows to install or to remove.
     pub(crate) fn look_for_arrivals(&self, now: Now) {
         let timer = self.copies.installs();
-        if timer.due().is_none() && self.copies.any(Partition::has_arrivals) {
+        if timer.due().is_none() && self.copies.any(|copy| copy.rows().has_arrivals()) {
             timer.set(Some(now.mono));
         }
     }
@@ -104,7 +104,9 @@ fn next_to_take_in(
     may_add: bool,
 ) -> Option<PartitionId> {
     let next = shard.partitions().find(|copy| {
-        Some(copy.id()) > after && copy.has_arrivals() && (may_add || !copy.is_taking_in())
+        Some(copy.id()) > after
+            && copy.rows().has_arrivals()
+            && (may_add || !copy.rows().is_taking_in())
     });
     next.map(Partition::id)
 }

@@ -155,7 +155,7 @@ impl AntiEntropy {
         self.on_answer(call, from, id, asker, |call, sync, copy| {
             asks_all = is_all
                 && first == Some(&view.me)
-                && copy.is_rebuilding()
+                && copy.rows().is_rebuilding()
                 && !sync.has_exhausted(copy);
             if is_all && sync.note_exhausted(from, copy, &view.members) && first == Some(&view.me) {
                 settle(call, copy);

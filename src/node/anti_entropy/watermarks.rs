@@ -223,6 +223,6 @@ impl AntiEntropy {
 /// The recent writes of this node in a copy, and if it is the primary, those of the decisions.
 fn made_here(view: &View, copy: &Partition) -> DotSet {
     let is_primary = view.preference(copy.id()).first() == Some(&view.me);
-    let recent = copy.of_recent_writers();
+    let recent = copy.history().of_recent_writers();
     recent.of_actors(|actor| actor.node == view.me || is_primary && view.may_be_group(actor.node))
 }

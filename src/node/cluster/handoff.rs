@@ -178,7 +178,7 @@ impl Cluster {
         let Some(partition) = shard.partition(id) else {
             return;
         };
-        let has_all = !partition.is_rebuilding() && partition.clock().dominates(clock);
+        let has_all = !partition.rows().is_rebuilding() && partition.clock().dominates(clock);
         if has_all && view.group(id).is_replica {
             let ack = PeerMessage::HandoffAck(question);
             shard
@@ -316,8 +316,9 @@ impl Cluster {
     fn to_give_up(&self, id: PartitionId) -> Option<(Clock, ActorId)> {
         let shard = self.copies.shard_of(id).lock();
         let partition = shard.partition(id)?;
-        let is_nothing =
-            partition.is_rebuilding() && partition.clock().is_empty() && !partition.is_arriving();
+        let is_nothing = partition.rows().is_rebuilding()
+            && partition.clock().is_empty()
+            && !partition.rows().is_arriving();
         (!is_nothing).then(|| (partition.clock().clone(), partition.actor()))
     }
 }

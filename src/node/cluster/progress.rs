@@ -150,7 +150,7 @@ impl Tracker {
 
 /// Whether a copy has nothing to fetch. The rows of a large key that was deleted may still be there.
 fn is_complete(copy: &Partition) -> bool {
-    copy.is_whole() || copy.is_removing() && !copy.is_rebuilding()
+    copy.rows().is_whole() || copy.rows().is_removing() && !copy.rows().is_rebuilding()
 }
 
 impl Cluster {

@@ -177,7 +177,9 @@ impl Cluster {
     }
 
     fn roster_message(&self, records: Vec<(NodeId, Record)>, mutual: bool) -> PeerMessage {
-        let has_whole = self.copies.any(|partition| !partition.is_rebuilding());
+        let has_whole = self
+            .copies
+            .any(|partition| !partition.rows().is_rebuilding());
         self.local_member
             .lock()
             .roster_message(records, has_whole, mutual)

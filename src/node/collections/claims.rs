@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Name, Ticket, end_row};
-use netdb_store::{Partition, Write};
+use netdb_store::{Keys, Write};
 
 use super::clear::{Planned, Writes, rows_of_elements};
 use netdb_replication::{CollectionResult, Reply, RequestError, check_elements};
 
 /// The writes that end the claims of tickets in some rows of `key`, and the reply.
 pub(super) fn settled(
-    partition: &Partition,
+    keys: Keys<'_>,
     key: &Bytes,
     claims: Vec<(Bytes, Ticket)>,
     is_delivered: bool,
@@ -31,7 +31,7 @@ pub(super) fn settled(
                 "a claimed row is not of this key".to_owned(),
             ));
         }
-        if let Some(kept) = partition.versions(&row)?.settled(&tickets, is_delivered) {
+        if let Some(kept) = keys.rows().versions(&row)?.settled(&tickets, is_delivered) {
             writes.insert(
                 row,
                 Write::Settle {
@@ -43,7 +43,7 @@ pub(super) fn settled(
         }
     }
     let result = CollectionResult::counted(writes.len() as u64);
-    if emptied > 0 && emptied == rows_of_elements(partition, key)? && partition.has_end(key)? {
+    if emptied > 0 && emptied == rows_of_elements(keys, key)? && keys.has_end(key)? {
         writes.insert(end_row(key), Write::Delete);
     }
     Ok((writes, Reply::Altered(result)))

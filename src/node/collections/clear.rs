@@ -9,7 +9,9 @@ use netdb_core::object::{
 };
 use netdb_store::engine::fill_a_read;
 use netdb_store::exchange::{NameRange, Push};
-use netdb_store::{EXPIRE_KEYS_MAX, ExpirySweep, Partition, Place, StoreError, VisibleKey, Write};
+use netdb_store::{
+    EXPIRE_KEYS_MAX, ExpirySweep, Keys, Partition, Place, StoreError, VisibleKey, Write,
+};
 
 use super::cut::{StreamCut, is_marked};
 use netdb_replication::{ELEMENTS_MAX, Reply, RequestError};
@@ -59,10 +61,10 @@ pub(super) fn placed(value: Bytes, expire_at_ms: Option<u64>, place: Option<Plac
 }
 
 /// Number of elements of a key, visible or not.
-pub(crate) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64, StoreError> {
+pub(crate) fn rows_of_elements(keys: Keys<'_>, key: &Bytes) -> Result<u64, StoreError> {
     let mut rows = 0_u64;
     for kind in CollectionKind::ALL {
-        rows = rows.saturating_add(partition.elements(kind, key)?.rows);
+        rows = rows.saturating_add(keys.elements(kind, key)?.rows);
     }
     Ok(rows)
 }
@@ -70,19 +72,19 @@ pub(crate) fn rows_of_elements(partition: &Partition, key: &Bytes) -> Result<u64
 /// Some of the writes that empty `key`, if one step cannot delete its elements: about `count` if
 /// they are too many, or as many as one step takes if their names are too long. Otherwise none.
 pub(crate) fn some_of_many(
-    partition: &Partition,
+    keys: Keys<'_>,
     key: &Bytes,
     count: usize,
 ) -> Result<Writes, RequestError> {
     let mut writes = Writes::new();
-    if rows_of_elements(partition, key)? > ELEMENTS_MAX as u64 {
+    if rows_of_elements(keys, key)? > ELEMENTS_MAX as u64 {
         for kind in CollectionKind::ALL {
-            remove_some(partition, key, kind, count, &mut writes)?;
+            remove_some(keys, key, kind, count, &mut writes)?;
         }
         return Ok(writes);
     }
     for kind in CollectionKind::ALL {
-        if remove_some(partition, key, kind, ELEMENTS_MAX, &mut writes)? {
+        if remove_some(keys, key, kind, ELEMENTS_MAX, &mut writes)? {
             return Ok(writes);
         }
         writes.clear();
@@ -93,13 +95,15 @@ pub(crate) fn some_of_many(
 /// The names of all elements of a key but the first `left`. Those are left for the request that
 /// deletes the key, so that it can report that the key existed.
 pub(crate) fn all_but_some(
-    partition: &Partition,
+    keys: Keys<'_>,
     key: &Bytes,
     kind: CollectionKind,
     left: usize,
 ) -> Result<NameRange, StoreError> {
     let collection = kind.collection(key);
-    let first = partition.row_names(&collection, Some(&collection), left)?;
+    let first = keys
+        .rows()
+        .row_names(&collection, Some(&collection), left)?;
     Ok(NameRange {
         until: Some(behind_elements(&collection)),
         after: first.last().cloned().unwrap_or(collection),
@@ -111,14 +115,14 @@ pub(crate) fn all_but_some(
 ///
 /// Rows that hold an expiry go last: without them, expired elements would be visible again.
 pub(crate) fn some_of_all(
-    partition: &Partition,
+    keys: Keys<'_>,
     after: Option<&[u8]>,
     count: usize,
 ) -> Result<(Writes, Option<Bytes>), StoreError> {
     let begin = after.unwrap_or(BEHIND_ENDS);
     let is_last_lap = begin < BEHIND_ENDS;
     let begin = Some(begin).filter(|begin| !begin.is_empty());
-    let mut names = partition.row_names(&[], begin, count)?;
+    let mut names = keys.rows().row_names(&[], begin, count)?;
     let read = names.len();
     let is_all = read < count && !fill_a_read(names.iter().map(Bytes::len));
     if is_last_lap {
@@ -137,7 +141,7 @@ pub(crate) fn some_of_all(
 /// # Errors
 /// [`RequestError::InSteps`] if that is too much for one step.
 pub(crate) fn cleared(partition: &Partition, key: &Bytes) -> Result<Writes, RequestError> {
-    cleared_beside(partition, key, StreamCut::of(partition, key)?)
+    cleared_beside(partition, key, StreamCut::of(partition.keys(), key)?)
 }
 
 /// The writes that delete all elements of a key, except for the rows that `cut` hides.
@@ -147,7 +151,7 @@ fn cleared_beside(
     cut: Option<StreamCut>,
 ) -> Result<Writes, RequestError> {
     let fits_draft = partition.is_draft()
-        && (cut.is_some() || rows_of_elements(partition, key)? <= DRAFT_CLEARED_MAX as u64);
+        && (cut.is_some() || rows_of_elements(partition.keys(), key)? <= DRAFT_CLEARED_MAX as u64);
     let count = if fits_draft {
         DRAFT_CLEARED_MAX
     } else {
@@ -157,11 +161,11 @@ fn cleared_beside(
     for kind in CollectionKind::ALL {
         let has_more = match cut.filter(|_| kind == CollectionKind::Stream) {
             Some(cut) => {
-                let (rows, has_more) = cut.left(partition, key, count - writes.len())?;
+                let (rows, has_more) = cut.left(partition.keys(), key, count - writes.len())?;
                 writes.extend(deletes(rows));
                 has_more
             }
-            None => remove_some(partition, key, kind, count, &mut writes)?,
+            None => remove_some(partition.keys(), key, kind, count, &mut writes)?,
         };
         if has_more {
             return Err(RequestError::InSteps(ELEMENTS_MAX));
@@ -170,14 +174,14 @@ fn cleared_beside(
     match cut {
         // A key that is deleted already gets no write, which is how its client learns that.
         Some(cut)
-            if is_marked(partition, key)?
-                && partition.expiry(key, 0)?.gone_before_ms == cut.before_ms =>
+            if is_marked(partition.keys(), key)?
+                && partition.keys().expiry(key, 0)?.gone_before_ms == cut.before_ms =>
         {
             None
         }
         Some(cut) => writes.insert(end_row(key), cut.mark()),
 
-        None if partition.has_end(key)? => writes.insert(end_row(key), Write::Delete),
+        None if partition.keys().has_end(key)? => writes.insert(end_row(key), Write::Delete),
         None => None,
     };
     Ok(writes)
@@ -200,19 +204,19 @@ pub(crate) fn beside_value(
     wall_ms: u64,
     may_cut: bool,
 ) -> Result<Option<Writes>, RequestError> {
-    if !partition.has_collections() || !partition.has_rows_of_elements(key)? {
+    if !partition.keys().has_collections() || !partition.keys().has_rows_of_elements(key)? {
         return Ok(None);
     }
     if context.is_none() {
         let wider = if may_cut {
-            StreamCut::of_all(partition, key, wall_ms)?
+            StreamCut::of_all(partition.keys(), key, wall_ms)?
         } else {
             None
         };
-        let cut = wider.or(StreamCut::of(partition, key)?);
+        let cut = wider.or(StreamCut::of(partition.keys(), key)?);
         return cleared_beside(partition, key, cut).map(Some);
     }
-    match partition.shown(key, wall_ms)? {
+    match partition.keys().shown(key, wall_ms)? {
         Some(VisibleKey::Elements(_)) => Err(RequestError::WrongType),
         _ => Ok(None),
     }
@@ -221,19 +225,21 @@ pub(crate) fn beside_value(
 /// Deletes elements of a kind until there are `count` writes, or their names fill a read. Returns
 /// whether more are left.
 pub(super) fn remove_some(
-    partition: &Partition,
+    keys: Keys<'_>,
     key: &Bytes,
     kind: CollectionKind,
     count: usize,
     writes: &mut Writes,
 ) -> Result<bool, RequestError> {
-    let all = partition.elements(kind, key)?.rows;
+    let all = keys.elements(kind, key)?.rows;
     let room = count.saturating_sub(writes.len());
     if all == 0 {
         return Ok(false);
     }
     let collection = kind.collection(key);
-    let names = partition.row_names(&collection, Some(&collection), room)?;
+    let names = keys
+        .rows()
+        .row_names(&collection, Some(&collection), room)?;
     let found = names.len() as u64;
     writes.append(&mut deletes(names));
     Ok(found < all)
@@ -249,21 +255,26 @@ pub(crate) fn remove_ended(
     ended: &mut Vec<Bytes>,
 ) -> Result<Vec<Push>, StoreError> {
     let (mut pushes, wall_ms) = (Vec::new(), removal.wall_ms);
-    for key in partition.ended_collections(removal)? {
-        let (is_cut, end, begun) = (is_marked(partition, &key)?, end_row(&key), pushes.len());
-        let expiry = partition.expiry(&key, wall_ms)?;
+    for key in partition.expirer().ended_collections(removal)? {
+        let (is_cut, end, begun) = (
+            is_marked(partition.keys(), &key)?,
+            end_row(&key),
+            pushes.len(),
+        );
+        let expiry = partition.keys().expiry(&key, wall_ms)?;
         let has_ended = !is_cut && expiry.gone_before_ms > 0 && expiry.ends_at_ms.is_none();
         // One key gets several steps, because all rows of a large key are in one partition.
         while pushes.len() - begun < SWEPT_OF_KEY_MAX {
             let writes = if is_cut {
-                hidden_elements(partition, &key, is_in_step && pushes.len() == begun)?
+                hidden_elements(partition.keys(), &key, is_in_step && pushes.len() == begun)?
             } else {
-                ended_elements(partition, &key, wall_ms)?
+                ended_elements(partition.keys(), &key, wall_ms)?
             };
             // A hash without rows gets no event for its own expiry: it vanished when its last field
             // expired.
-            let is_last = writes.contains_key(&end) && partition.has_rows_of_elements(&key)?;
-            let written = partition.write_all(writes.into_iter(), wall_ms)?;
+            let is_last =
+                writes.contains_key(&end) && partition.keys().has_rows_of_elements(&key)?;
+            let written = partition.writer().write_all(writes.into_iter(), wall_ms)?;
             let has_more = written.len() >= ELEMENTS_MAX && !is_last;
             pushes.extend(written);
             if is_last && has_ended {
@@ -290,33 +301,29 @@ pub(crate) fn remove_before_renewal(
 ) -> Result<(), StoreError> {
     let pushes_max = pushes.len() + SWEPT_OF_KEY_MAX;
     for key in keys {
-        let expiry = partition.expiry(&key, 0)?;
+        let expiry = partition.keys().expiry(&key, 0)?;
         // A stream cut and an eviction store a time that has passed, and are left to `remove_ended`.
         let mut has_more = expiry
             .ends_at_ms
             .is_none_or(|at_ms| at_ms > expiry.gone_before_ms)
             && expiry.gone_before_ms > 0;
         while has_more && pushes.len() < pushes_max {
-            let writes = removed(partition, &key, &expiry)?;
-            let written = partition.write_all(writes.into_iter(), wall_ms)?;
+            let writes = removed(partition.keys(), &key, &expiry)?;
+            let written = partition.writer().write_all(writes.into_iter(), wall_ms)?;
             has_more = !written.is_empty();
             pushes.extend(written);
         }
         if has_more {
-            partition.note_renewed(&key);
+            partition.expirer().note_renewed(&key);
         }
     }
     Ok(())
 }
 
 /// Deletes some of the rows that a cut hides, or else its mark if it `may_unmark`.
-fn hidden_elements(
-    partition: &Partition,
-    key: &Bytes,
-    may_unmark: bool,
-) -> Result<Writes, StoreError> {
-    Ok(match StreamCut::of(partition, key)? {
-        Some(cut) => deletes(partition.gone(
+fn hidden_elements(keys: Keys<'_>, key: &Bytes, may_unmark: bool) -> Result<Writes, StoreError> {
+    Ok(match StreamCut::of(keys, key)? {
+        Some(cut) => deletes(keys.gone(
             &CollectionKind::Stream.collection(key),
             &cut.expiry(),
             ELEMENTS_MAX,
@@ -326,30 +333,26 @@ fn hidden_elements(
 }
 
 /// Deletes expired elements, as many as fit in one step for each kind.
-pub(super) fn removed(
-    partition: &Partition,
-    key: &Bytes,
-    expiry: &Expiry,
-) -> Result<Writes, StoreError> {
+pub(super) fn removed(keys: Keys<'_>, key: &Bytes, expiry: &Expiry) -> Result<Writes, StoreError> {
     let mut writes = Writes::new();
     for kind in CollectionKind::ALL {
         // The order tells without a walk whether all rows are alive.
         if kind.is_ordered()
-            && partition.count_elements(kind, key, expiry)? == partition.elements(kind, key)?.rows
+            && keys.count_elements(kind, key, expiry)? == keys.elements(kind, key)?.rows
         {
             continue;
         }
-        let gone = partition.gone(&kind.collection(key), expiry, ELEMENTS_MAX)?;
+        let gone = keys.gone(&kind.collection(key), expiry, ELEMENTS_MAX)?;
         writes.append(&mut deletes(gone));
     }
     Ok(writes)
 }
 
-fn ended_elements(partition: &Partition, key: &Bytes, wall_ms: u64) -> Result<Writes, StoreError> {
-    let expiry = partition.expiry(key, wall_ms)?;
-    let mut writes = removed(partition, key, &expiry)?;
+fn ended_elements(keys: Keys<'_>, key: &Bytes, wall_ms: u64) -> Result<Writes, StoreError> {
+    let expiry = keys.expiry(key, wall_ms)?;
+    let mut writes = removed(keys, key, &expiry)?;
     let gone = writes.len() as u64;
-    if gone == rows_of_elements(partition, key)? {
+    if gone == rows_of_elements(keys, key)? {
         writes.insert(end_row(key), Write::Delete);
     } else if gone == 0 {
         // The time that has passed may be the earlier one of two concurrent times.

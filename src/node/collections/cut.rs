@@ -12,7 +12,7 @@ use bytes::Bytes;
 use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_core::object::CollectionKind::Stream;
 use netdb_core::object::{Expiry, VersionKind};
-use netdb_store::{Partition, StoreError, Write};
+use netdb_store::{Keys, StoreError, Write};
 
 use netdb_replication::ELEMENTS_MAX;
 
@@ -32,38 +32,36 @@ pub(crate) struct StreamCut {
 
 impl StreamCut {
     /// The cut that hides rows of `key` now, if any.
-    pub(crate) fn of(partition: &Partition, key: &[u8]) -> Result<Option<Self>, StoreError> {
-        let before_ms = partition.expiry(key, 0)?.gone_before_ms;
+    pub(crate) fn of(keys: Keys<'_>, key: &[u8]) -> Result<Option<Self>, StoreError> {
+        let before_ms = keys.expiry(key, 0)?.gone_before_ms;
         let cut = Self { before_ms };
-        Ok((before_ms > 0 && cut.hidden(partition, key)? > 0).then_some(cut))
+        Ok((before_ms > 0 && cut.hidden(keys, key)? > 0).then_some(cut))
     }
 
     /// The cut that hides all rows but those of the present millisecond, if that is worth it.
     pub(super) fn of_all(
-        partition: &Partition,
+        keys: Keys<'_>,
         key: &[u8],
         now_ms: u64,
     ) -> Result<Option<Self>, StoreError> {
-        if partition.elements(Stream, key)?.rows < CUT_ROWS_MIN {
+        if keys.elements(Stream, key)?.rows < CUT_ROWS_MIN {
             return Ok(None);
         }
-        let newest_ms = partition
-            .ordered(Stream, key, &Expiry::default())?
-            .newest_ms()?;
-        Self::new(partition, key, now_ms.min(newest_ms + 1))
+        let newest_ms = keys.ordered(Stream, key, &Expiry::default())?.newest_ms()?;
+        Self::new(keys, key, now_ms.min(newest_ms + 1))
     }
 
     /// A cut at this time, if it hides many more rows than are hidden now.
     pub(super) fn new(
-        partition: &Partition,
+        keys: Keys<'_>,
         key: &[u8],
         before_ms: u64,
     ) -> Result<Option<Self>, StoreError> {
-        let hidden = Self::of(partition, key)?.map_or(Ok(0), |cut| cut.hidden(partition, key))?;
+        let hidden = Self::of(keys, key)?.map_or(Ok(0), |cut| cut.hidden(keys, key))?;
         let cut = Self { before_ms };
         let is_worth = hidden <= HIDDEN_MAX
-            && !partition.is_arriving()
-            && cut.hidden(partition, key)? >= hidden + CUT_ROWS_MIN;
+            && !keys.rows().is_arriving()
+            && cut.hidden(keys, key)? >= hidden + CUT_ROWS_MIN;
         Ok(is_worth.then_some(cut))
     }
 
@@ -74,19 +72,19 @@ impl StreamCut {
         }
     }
 
-    fn hidden(self, partition: &Partition, key: &[u8]) -> Result<u64, StoreError> {
-        let shown = partition.count_elements(Stream, key, &self.expiry())?;
-        Ok(partition.elements(Stream, key)?.rows.saturating_sub(shown))
+    fn hidden(self, keys: Keys<'_>, key: &[u8]) -> Result<u64, StoreError> {
+        let shown = keys.count_elements(Stream, key, &self.expiry())?;
+        Ok(keys.elements(Stream, key)?.rows.saturating_sub(shown))
     }
 
     /// At most `count` of the rows that the cut leaves visible, and whether there are more.
     pub(crate) fn left(
         self,
-        partition: &Partition,
+        keys: Keys<'_>,
         key: &[u8],
         count: usize,
     ) -> Result<(Vec<Bytes>, bool), StoreError> {
-        let view = partition.ordered(Stream, key, &self.expiry())?;
+        let view = keys.ordered(Stream, key, &self.expiry())?;
         let rows = view.rows_written_in(self.before_ms..u64::MAX, count)?;
         let has_more = (rows.len() as u64) < view.count()?;
         Ok((rows, has_more))
@@ -103,18 +101,14 @@ impl StreamCut {
 }
 
 /// Whether the row of a key's expiry is a mark.
-pub(super) fn is_marked(partition: &Partition, key: &[u8]) -> Result<bool, StoreError> {
-    let stored = partition.expiry(key, 0)?;
+pub(super) fn is_marked(keys: Keys<'_>, key: &[u8]) -> Result<bool, StoreError> {
+    let stored = keys.expiry(key, 0)?;
     Ok(stored
         .ends_at_ms
         .is_some_and(|at_ms| at_ms < stored.gone_before_ms))
 }
 
 /// The write that takes the expiry from a key: the `usual` one, unless rows must stay hidden.
-pub(super) fn endless(
-    partition: &Partition,
-    key: &[u8],
-    usual: Write,
-) -> Result<Write, StoreError> {
-    Ok(StreamCut::of(partition, key)?.map_or(usual, StreamCut::mark))
+pub(super) fn endless(keys: Keys<'_>, key: &[u8], usual: Write) -> Result<Write, StoreError> {
+    Ok(StreamCut::of(keys, key)?.map_or(usual, StreamCut::mark))
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Expiry, VersionKind, end_row, value_row};
 use netdb_replication::{ELEMENTS_MAX, RequestError};
-use netdb_store::{Partition, StoreError, Write};
+use netdb_store::{Keys, Partition, StoreError, Write};
 
 use super::clear::{Writes, beside_value, removed, rows_of_elements};
 use super::cut::StreamCut;
@@ -24,11 +24,11 @@ pub(crate) enum KeyRemoval {
 impl KeyRemoval {
     pub(crate) fn of(copy: &Partition, key: &Bytes, wall_ms: u64) -> Result<Self, RequestError> {
         let mut writes = Writes::from([(value_row(key.clone()), Write::Delete)]);
-        if !copy.has_collections() {
+        if !copy.keys().has_collections() {
             return Ok(Self::Whole(writes));
         }
-        let is_small = rows_of_elements(copy, key)? <= ELEMENTS_MAX as u64
-            && StreamCut::of(copy, key)?.is_none();
+        let is_small = rows_of_elements(copy.keys(), key)? <= ELEMENTS_MAX as u64
+            && StreamCut::of(copy.keys(), key)?.is_none();
         match is_small.then(|| beside_value(copy, key, None, wall_ms, false)) {
             None | Some(Err(RequestError::InSteps(_))) => {}
             Some(elements) => {
@@ -36,7 +36,7 @@ impl KeyRemoval {
                 return Ok(Self::Whole(writes));
             }
         }
-        if !hidden_rows(copy, key, wall_ms)?.is_empty() {
+        if !hidden_rows(copy.keys(), key, wall_ms)?.is_empty() {
             return Ok(Self::Hidden);
         }
         let at_ms = copy.time_after_writes(wall_ms);
@@ -50,23 +50,19 @@ impl KeyRemoval {
 }
 
 /// The deletions of the elements that the expiry of a key hides, as many as fit in one step.
-pub(crate) fn hidden_rows(
-    copy: &Partition,
-    key: &Bytes,
-    wall_ms: u64,
-) -> Result<Writes, StoreError> {
-    let expiry = copy.expiry(key, wall_ms)?;
+pub(crate) fn hidden_rows(keys: Keys<'_>, key: &Bytes, wall_ms: u64) -> Result<Writes, StoreError> {
+    let expiry = keys.expiry(key, wall_ms)?;
     if expiry.gone_before_ms == 0 {
         return Ok(Writes::new());
     }
-    removed(copy, key, &expiry)
+    removed(keys, key, &expiry)
 }
 
 /// Whether a popped item of the key is on its way to a client, and may have to go back.
-pub(crate) fn has_claims(copy: &Partition, key: &Bytes) -> Result<bool, StoreError> {
+pub(crate) fn has_claims(keys: Keys<'_>, key: &Bytes) -> Result<bool, StoreError> {
     for kind in [CollectionKind::List, CollectionKind::SortedSet] {
-        let rows = copy.elements(kind, key)?.rows;
-        if rows > 0 && copy.count_elements(kind, key, &Expiry::default())? < rows {
+        let rows = keys.elements(kind, key)?.rows;
+        if rows > 0 && keys.count_elements(kind, key, &Expiry::default())? < rows {
             return Ok(true);
         }
     }
@@ -74,9 +70,9 @@ pub(crate) fn has_claims(copy: &Partition, key: &Bytes) -> Result<bool, StoreErr
 }
 
 /// When a key of any type expires, or has expired.
-pub(crate) fn ends_at_ms(copy: &Partition, key: &Bytes) -> Result<Option<u64>, StoreError> {
-    match copy.value_of(key, 0)? {
+pub(crate) fn ends_at_ms(keys: Keys<'_>, key: &Bytes) -> Result<Option<u64>, StoreError> {
+    match keys.value_of(key, 0)? {
         Some(value) => Ok(value.ends_at_ms()),
-        None => Ok(copy.expiry(key, 0)?.ends_at_ms),
+        None => Ok(keys.expiry(key, 0)?.ends_at_ms),
     }
 }

@@ -29,9 +29,7 @@ impl<'a> OrderedChange<'a> {
         }
         Ok(Self {
             state,
-            view: state
-                .partition
-                .ordered(state.kind, state.key, &state.expiry)?,
+            view: state.keys.ordered(state.kind, state.key, &state.expiry)?,
             writes: Writes::new(),
             result: OrderedResult::default(),
         })
@@ -96,7 +94,7 @@ impl<'a> OrderedChange<'a> {
         check_elements(count)?;
         let (mut elements, mut rows, mut bytes) = (Vec::new(), Vec::new(), 0);
         // Only during a large change may the order have elements that are gone.
-        let end = if self.state.partition.is_arriving() && count > 0 {
+        let end = if self.state.partition.rows().is_arriving() && count > 0 {
             self.state.count
         } else {
             self.state.count.min(count as u64)

@@ -12,7 +12,7 @@ use netdb_core::object::{
     CollectionKind, Expiry, Score, VALUE_BYTES_MAX, element_row_bytes, end_row, value_row,
 };
 use netdb_store::engine::fill_a_read;
-use netdb_store::{Page, PageSize, Partition};
+use netdb_store::{Keys, Page, PageSize, Partition};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -47,14 +47,14 @@ const TRIES: usize = 4;
 /// Fails if the key holds something else than elements of this kind. Returns the expiry of its
 /// elements.
 pub(crate) fn checked(
-    partition: &Partition,
+    keys: Keys<'_>,
     key: &Bytes,
     kind: CollectionKind,
     wall_ms: u64,
 ) -> Result<Expiry, RequestError> {
-    let expiry = partition.expiry(key, wall_ms)?;
-    let has = |kind| partition.has_elements(kind, key, &expiry);
-    let mut is_other = partition.value_of(key, wall_ms)?.is_some();
+    let expiry = keys.expiry(key, wall_ms)?;
+    let has = |kind| keys.has_elements(kind, key, &expiry);
+    let mut is_other = keys.value_of(key, wall_ms)?.is_some();
     for other in CollectionKind::ALL {
         // If concurrent writes have left elements of several kinds, the first kind is the key's
         // type.
@@ -65,7 +65,7 @@ pub(crate) fn checked(
 
 /// The values of these elements.
 fn values(
-    partition: &Partition,
+    keys: Keys<'_>,
     collection: &[u8],
     elements: &[Bytes],
     expiry: &Expiry,
@@ -74,7 +74,7 @@ fn values(
     let mut values = Vec::with_capacity(elements.len());
     let mut bytes = 0;
     for element in elements {
-        let version = partition.element(collection, element, expiry)?;
+        let version = keys.element(collection, element, expiry)?;
         let value = version.map(|version| version.value);
         bytes += value.as_ref().map_or(0, Bytes::len);
         if elements.len() > 1 {
@@ -93,17 +93,18 @@ pub(crate) fn answer(
     kind: CollectionKind,
     ask: CollectionRead,
 ) -> Result<Reply, RequestError> {
-    let expiry = checked(partition, key, kind, now.wall_ms)?;
+    let keys = partition.keys();
+    let expiry = checked(keys, key, kind, now.wall_ms)?;
     let collection = kind.collection(key);
     let view = || {
         if kind.is_ordered() {
-            Ok(partition.ordered(kind, key, &expiry)?)
+            Ok(keys.ordered(kind, key, &expiry)?)
         } else {
             Err(RequestError::WrongType)
         }
     };
     let judged_ms = || partition.judged_at(now.wall_ms);
-    let stream = || StreamView::open(partition, kind, key, expiry, judged_ms());
+    let stream = || StreamView::open(keys, kind, key, expiry, judged_ms());
     Ok(match ask {
         Stream(read) | StreamCopy(read) | StreamDelivery(read) => {
             Reply::Stream(stream()?.answer(*read)?.into())
@@ -122,7 +123,7 @@ pub(crate) fn answer(
             Reply::Number(ranks.end - ranks.start)
         }
         CollectionRead::Rank { member, from } => {
-            let (view, shown) = (view()?, partition.element(&collection, &member, &expiry)?);
+            let (view, shown) = (view()?, keys.element(&collection, &member, &expiry)?);
             let score = shown.and_then(|version| Score::of_value(&version.value));
             ranks::of_member(&view, &member, score, from)?
         }
@@ -132,18 +133,18 @@ pub(crate) fn answer(
         CollectionRead::Sample { seed, count } if kind.is_ordered() => {
             ranks::sample(&view()?, seed, count)?
         }
-        CollectionRead::Count => Reply::Number(partition.count_elements(kind, key, &expiry)?),
-        CollectionRead::Lives(fields) => lives(partition, &collection, &fields, &expiry)?,
+        CollectionRead::Count => Reply::Number(keys.count_elements(kind, key, &expiry)?),
+        CollectionRead::Lives(fields) => lives(keys, &collection, &fields, &expiry)?,
         CollectionRead::NextEnd => {
-            Reply::Number(partition.next_field_end(key, now.wall_ms)?.unwrap_or(0))
+            Reply::Number(keys.next_field_end(key, now.wall_ms)?.unwrap_or(0))
         }
-        CollectionRead::Values { elements } => values(partition, &collection, &elements, &expiry)?,
+        CollectionRead::Values { elements } => values(keys, &collection, &elements, &expiry)?,
         CollectionRead::Page { from, count } => {
             let size = PageSize {
                 elements: count.clamp(1, PAGE_MAX),
                 bytes: KEYS_BYTES_MAX,
             };
-            let Page { elements, next } = partition.page(&collection, from, size, &expiry)?;
+            let Page { elements, next } = keys.page(&collection, from, size, &expiry)?;
             let shown = elements.into_iter().map(|(name, one)| (name, one.value));
             let mut elements = Vec::from_iter(shown);
             if kind == CollectionKind::Stream {
@@ -157,7 +158,7 @@ pub(crate) fn answer(
             Reply::Elements { elements, next }
         }
         CollectionRead::Sample { seed, count } => Reply::Elements {
-            elements: sample(partition, kind, key, seed, count.min(ELEMENTS_MAX), &expiry)?,
+            elements: sample(keys, kind, key, seed, count.min(ELEMENTS_MAX), &expiry)?,
             next: None,
         },
     })
@@ -175,7 +176,7 @@ pub(super) fn check_values(bytes: usize) -> Result<(), RequestError> {
 }
 
 fn lives(
-    partition: &Partition,
+    keys: Keys<'_>,
     collection: &[u8],
     fields: &[Bytes],
     expiry: &Expiry,
@@ -183,7 +184,7 @@ fn lives(
     check_elements(fields.len())?;
     let mut lives = Vec::with_capacity(fields.len());
     for field in fields {
-        lives.push(match partition.element(collection, field, expiry)? {
+        lives.push(match keys.element(collection, field, expiry)? {
             Some(shown) => shown
                 .expire_at_ms
                 .map_or(FieldLife::Endless, FieldLife::Until),
@@ -195,13 +196,9 @@ fn lives(
 
 /// A number that changes with the state of a key: a hash of the live dots of its value, of the
 /// visible state of its elements, and of their expiry.
-pub(crate) fn fingerprint(
-    partition: &Partition,
-    now: Now,
-    key: &Bytes,
-) -> Result<Reply, RequestError> {
+pub(crate) fn fingerprint(keys: Keys<'_>, now: Now, key: &Bytes) -> Result<Reply, RequestError> {
     let mut hasher = Xxh3::new();
-    let value = partition.object(&value_row(key.clone()))?.versions;
+    let value = keys.rows().object(&value_row(key.clone()))?.versions;
     if value.value_at(now.wall_ms).is_some() {
         for (dot, version) in value.iter() {
             if !version.expired(now.wall_ms) {
@@ -209,20 +206,20 @@ pub(crate) fn fingerprint(
             }
         }
     }
-    if let Some(kind) = partition.shown_kind(key, now.wall_ms)? {
+    if let Some(kind) = keys.shown_kind(key, now.wall_ms)? {
         // Claimed rows are counted until they are settled, which no client can see.
         let rows = if kind.is_ordered() {
             0
         } else {
-            partition.elements(kind, key)?.rows
+            keys.elements(kind, key)?.rows
         };
-        (kind, rows, partition.seen_of_elements(kind, key)?).hash(&mut hasher);
-        let ended = partition.ended_fields(kind, key, &partition.expiry(key, now.wall_ms)?)?;
+        (kind, rows, keys.seen_of_elements(kind, key)?).hash(&mut hasher);
+        let ended = keys.ended_fields(kind, key, &keys.expiry(key, now.wall_ms)?)?;
         // Without expired fields, the fingerprint must stay the one that earlier releases compute.
         if ended > 0 {
             ended.hash(&mut hasher);
         }
-        for dot in partition.object(&end_row(key))?.versions.dots() {
+        for dot in keys.rows().object(&end_row(key))?.versions.dots() {
             dot.hash(&mut hasher);
         }
     }
@@ -232,7 +229,7 @@ pub(crate) fn fingerprint(
 /// Random elements, each once; all of them if there are no more than `count`. Fewer, but at least
 /// one, if they do not fit in one reply.
 pub(super) fn sample(
-    partition: &Partition,
+    keys: Keys<'_>,
     kind: CollectionKind,
     key: &Bytes,
     seed: u64,
@@ -241,18 +238,18 @@ pub(super) fn sample(
 ) -> Result<Vec<(Bytes, Bytes)>, RequestError> {
     let collection = kind.collection(key);
     let mut rng = SmallRng::seed_from_u64(seed);
-    let rows = partition.elements(kind, key)?.rows;
-    let alive = rows.saturating_sub(partition.ended_fields(kind, key, expiry)?);
+    let rows = keys.elements(kind, key)?.rows;
+    let alive = rows.saturating_sub(keys.ended_fields(kind, key, expiry)?);
     let all = (alive <= WHOLE_MAX.max(count as u64))
-        .then(|| partition.shown_names(&collection, 0, usize::MAX, expiry))
+        .then(|| keys.shown_names(&collection, 0, usize::MAX, expiry))
         .transpose()?;
     let names = match all.filter(|all| !are_cut(&collection, all)) {
         Some(all) => all.sample(&mut rng, count).cloned().collect(),
-        None => among_neighbours(partition, &collection, &mut rng, count, expiry)?,
+        None => among_neighbours(keys, &collection, &mut rng, count, expiry)?,
     };
     let (mut sample, mut bytes) = (Vec::new(), 0);
     for name in names {
-        let Some(version) = partition.element(&collection, &name, expiry)? else {
+        let Some(version) = keys.element(&collection, &name, expiry)? else {
             continue;
         };
         bytes += name.len() + version.value.len();
@@ -271,7 +268,7 @@ fn are_cut(collection: &[u8], names: &[Bytes]) -> bool {
 
 /// Names of random elements, each once. Each is chosen among the neighbours of a random place.
 fn among_neighbours(
-    partition: &Partition,
+    keys: Keys<'_>,
     collection: &Bytes,
     rng: &mut SmallRng,
     count: usize,
@@ -282,10 +279,10 @@ fn among_neighbours(
         if names.len() >= count || bytes > KEYS_BYTES_MAX {
             break;
         }
-        let mut near = partition.shown_names(collection, rng.next_u64(), AMONG, expiry)?;
+        let mut near = keys.shown_names(collection, rng.next_u64(), AMONG, expiry)?;
         // Wrap around at the end, or the last elements would have fewer neighbours.
         if near.len() < AMONG && !are_cut(collection, &near) {
-            let first = partition.shown_names(collection, 0, AMONG - near.len(), expiry)?;
+            let first = keys.shown_names(collection, 0, AMONG - near.len(), expiry)?;
             near.extend(first);
         }
         near.retain(|name| !known.contains(name));
@@ -300,19 +297,19 @@ fn among_neighbours(
 
 /// Describes a key that has elements and no value.
 pub(crate) fn describe(
-    partition: &Partition,
+    keys: Keys<'_>,
     key: &Bytes,
     kind: CollectionKind,
     wall_ms: u64,
 ) -> Result<KeySummary, RequestError> {
-    let expiry = partition.expiry(key, wall_ms)?;
+    let expiry = keys.expiry(key, wall_ms)?;
     Ok(KeySummary {
         kind: Some(kind),
         size: match kind {
             CollectionKind::Stream => {
-                StreamView::open(partition, kind, key, expiry, wall_ms)?.length()?
+                StreamView::open(keys, kind, key, expiry, wall_ms)?.length()?
             }
-            _ => partition.count_elements(kind, key, &expiry)?,
+            _ => keys.count_elements(kind, key, &expiry)?,
         },
         ends_at_ms: expiry.ends_at_ms,
     })

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, Expiry, Version, element_row, end_row};
-use netdb_store::{Partition, StoreError, Write};
+use netdb_store::{Keys, Partition, StoreError, Write};
 
 use super::clear::{Writes, cleared_expiry, remove_some, rows_of_elements};
 use super::cut::endless;
@@ -11,6 +11,7 @@ use netdb_replication::{ELEMENTS_MAX, RequestError, check_element_row};
 /// The current state of a key whose elements are to be changed.
 pub(crate) struct CollectionState<'a> {
     pub(super) partition: &'a Partition,
+    pub(super) keys: Keys<'a>,
     pub(super) key: &'a Bytes,
     pub(super) kind: CollectionKind,
     pub(super) collection: Bytes,
@@ -31,10 +32,11 @@ impl<'a> CollectionState<'a> {
     ) -> Result<Self, RequestError> {
         Ok(Self {
             partition,
+            keys: partition.keys(),
             key,
             kind,
             collection: kind.collection(key),
-            count: partition.count_elements(kind, key, &expiry)?,
+            count: partition.keys().count_elements(kind, key, &expiry)?,
             expiry,
             now_ms,
         })
@@ -48,7 +50,7 @@ impl<'a> CollectionState<'a> {
 
     /// The visible version of an element.
     pub(super) fn element(&self, name: &[u8]) -> Result<Option<Version>, StoreError> {
-        self.partition.element(&self.collection, name, &self.expiry)
+        self.keys.element(&self.collection, name, &self.expiry)
     }
 
     /// The extra writes for the first element of a key: they delete elements of another kind, and
@@ -57,20 +59,20 @@ impl<'a> CollectionState<'a> {
         let mut has_rows = false;
         for kind in CollectionKind::ALL {
             if kind != self.kind {
-                has_rows |= remove_some(self.partition, self.key, kind, ELEMENTS_MAX, writes)?;
+                has_rows |= remove_some(self.keys, self.key, kind, ELEMENTS_MAX, writes)?;
             }
         }
-        if self.count > 0 || !self.partition.has_end(self.key)? {
+        if self.count > 0 || !self.keys.has_end(self.key)? {
             return Ok(());
         }
-        has_rows |= self.partition.elements(self.kind, self.key)?.rows > 0;
+        has_rows |= self.keys.elements(self.kind, self.key)?.rows > 0;
         let usual = match self.expiry.ends_at_ms {
             _ if !has_rows => Write::Delete,
             Some(_) => cleared_expiry(&self.expiry),
             // The expiry has passed: it still removes older elements, and does not affect new ones.
             None => return Ok(()),
         };
-        writes.insert(end_row(self.key), endless(self.partition, self.key, usual)?);
+        writes.insert(end_row(self.key), endless(self.keys, self.key, usual)?);
         Ok(())
     }
 
@@ -79,12 +81,12 @@ impl<'a> CollectionState<'a> {
     pub(super) fn finish(&self, writes: &mut Writes, removed: u64) -> Result<bool, RequestError> {
         let is_emptied = removed > 0 && removed >= self.count;
         if is_emptied
-            && self.partition.has_end(self.key)?
-            && removed >= rows_of_elements(self.partition, self.key)?
+            && self.keys.has_end(self.key)?
+            && removed >= rows_of_elements(self.keys, self.key)?
         {
             writes.insert(
                 end_row(self.key),
-                endless(self.partition, self.key, Write::Delete)?,
+                endless(self.keys, self.key, Write::Delete)?,
             );
         }
         Ok(is_emptied)

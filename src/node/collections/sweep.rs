@@ -73,19 +73,19 @@ impl Swept {
         told: &mut Vec<Bytes>,
     ) -> Result<(), StoreError> {
         let mut ended = Vec::new();
-        let expired = partition.expire(*removal, &mut ended);
+        let expired = partition.expirer().expire(*removal, &mut ended);
         self.values += ended.len();
         told.extend(ended.into_iter().filter(|_| duties.is_first));
         expired?;
         if let Some(due) = &duties.deletes {
-            for push in partition.end_counters(*due)? {
+            for push in partition.expirer().end_counters(*due)? {
                 told.extend((Name::of(&push.key) != Name::Page).then(|| push.key.clone()));
                 self.pushes.push(push);
             }
             (self.pushes).append(&mut remove_ended(partition, due, duties.is_in_step, told)?);
         }
-        let renewed = partition.take_renewed();
-        if duties.is_first && !partition.is_rebuilding() {
+        let renewed = partition.expirer().take_renewed();
+        if duties.is_first && !partition.rows().is_rebuilding() {
             remove_before_renewal(partition, renewed, removal.wall_ms, &mut self.pushes)?;
         }
         Ok(())
@@ -99,15 +99,22 @@ impl Swept {
         key: Bytes,
         wall_ms: u64,
     ) -> Result<(), StoreError> {
-        if partition.is_rebuilding() || partition.elements(CollectionKind::Hash, &key)?.rows > 0 {
+        if partition.rows().is_rebuilding()
+            || partition.keys().elements(CollectionKind::Hash, &key)?.rows > 0
+        {
             self.lapses.push((key, Lapse::Fields));
             return Ok(());
         }
         // An expiry time stays until it has come: it holds for fields that have not arrived yet.
-        if !partition.has_rows_of_elements(&key)? && partition.expiry(&key, 0)?.ends_at_ms.is_none()
+        if !partition.keys().has_rows_of_elements(&key)?
+            && partition.keys().expiry(&key, 0)?.ends_at_ms.is_none()
         {
-            self.pushes
-                .extend(partition.write(end_row(&key), Write::Delete, None, wall_ms)?);
+            self.pushes.extend(partition.writer().write(
+                end_row(&key),
+                Write::Delete,
+                None,
+                wall_ms,
+            )?);
         }
         self.lapses.push((key, Lapse::LastFields));
         Ok(())

@@ -48,10 +48,10 @@ pub(crate) fn ended(
 ) -> Planned<bool> {
     let judged_ms = partition.judged_at(wall_ms);
     let nothing = Ok((Writes::new(), false));
-    if partition.shown_kind(key, judged_ms)?.is_none() {
+    if partition.keys().shown_kind(key, judged_ms)?.is_none() {
         return nothing;
     }
-    let expiry = partition.expiry(key, judged_ms)?;
+    let expiry = partition.keys().expiry(key, judged_ms)?;
     if !end_may_change(only_if, expiry.ends_at_ms, at_ms) {
         return nothing;
     }
@@ -61,11 +61,11 @@ pub(crate) fn ended(
     let mut writes = match expiry.gone_before_ms {
         0 => Writes::new(),
         // Expired elements are found by the old expiry, which is replaced now: delete them too.
-        _ => removed(partition, key, &expiry)?,
+        _ => removed(partition.keys(), key, &expiry)?,
     };
     let mut end = Write::Expiry(expiry.ending(at_ms));
     if at_ms.is_none() {
-        end = endless(partition, key, end)?;
+        end = endless(partition.keys(), key, end)?;
     }
     writes.insert(end_row(key), end);
     Ok((writes, true))
@@ -88,9 +88,9 @@ pub(crate) fn altered(
             | CollectionWrite::Delivered { .. }
     );
     let mut expiry = if alter.replaces() || is_of_claims {
-        partition.expiry(key, now_ms)?
+        partition.keys().expiry(key, now_ms)?
     } else {
-        checked(partition, key, kind, now_ms)?
+        checked(partition.keys(), key, kind, now_ms)?
     };
     // The store uses `wall_ms` to decide whether a field has expired when it adds to the field, so
     // the reply must use that time too.
@@ -131,10 +131,12 @@ pub(crate) fn altered(
             ticket,
             rows,
             is_delivered,
-        } => return settled(partition, key, under(ticket, rows), is_delivered),
-        CollectionWrite::Delivered { claims } => return settled(partition, key, claims, true),
+        } => return settled(partition.keys(), key, under(ticket, rows), is_delivered),
+        CollectionWrite::Delivered { claims } => {
+            return settled(partition.keys(), key, claims, true);
+        }
         CollectionWrite::CountClaims { ticket, rows, .. } => {
-            let (_, reply) = settled(partition, key, under(ticket, rows), false)?;
+            let (_, reply) = settled(partition.keys(), key, under(ticket, rows), false)?;
             return Ok((Writes::new(), reply));
         }
     }?;
@@ -160,7 +162,9 @@ impl CollectionState<'_> {
         for (name, _) in &mut elements {
             *name = self.row(name)?;
         }
-        (self.partition).warm(elements.iter().map(|(row, _)| row.as_ref()));
+        (self.partition)
+            .rows()
+            .warm(elements.iter().map(|(row, _)| row.as_ref()));
         let mut writes = Writes::new();
         let mut altered = CollectionResult::default();
         for (place, (row, value)) in (0..).zip(elements) {
@@ -170,7 +174,7 @@ impl CollectionState<'_> {
             let write = writes.entry(row);
             let is_there = matches!(write, Entry::Occupied(_))
                 || self
-                    .partition
+                    .keys
                     .element_in(&self.collection, write.key(), &self.expiry)?
                     .is_some();
             altered.count += u64::from(!is_there);
@@ -203,13 +207,13 @@ impl CollectionState<'_> {
         let mut writes = cleared(self.partition, self.key)?;
         let (puts, altered) = self.put(elements, PutMode::These)?;
         writes.extend(puts);
-        if self.partition.value_of(self.key, self.now_ms)?.is_some() {
+        if self.keys.value_of(self.key, self.now_ms)?.is_some() {
             writes.insert(value_row(self.key.clone()), Write::Delete);
         }
-        if self.partition.has_end(self.key)? {
+        if self.keys.has_end(self.key)? {
             writes.insert(
                 end_row(self.key),
-                endless(self.partition, self.key, Write::Delete)?,
+                endless(self.keys, self.key, Write::Delete)?,
             );
         }
         Ok((writes, altered))
@@ -254,14 +258,7 @@ impl CollectionState<'_> {
 
     fn pop(&self, seed: u64, count: usize) -> Planned<CollectionResult> {
         check_elements(count)?;
-        let taken = sample(
-            self.partition,
-            self.kind,
-            self.key,
-            seed,
-            count,
-            &self.expiry,
-        )?;
+        let taken = sample(self.keys, self.kind, self.key, seed, count, &self.expiry)?;
         let mut writes = Writes::new();
         for (element, _) in &taken {
             writes.insert(self.row(element)?, Write::Delete);

@@ -136,8 +136,8 @@ impl Coordinator {
     ) {
         let partition = question.partition;
         let shard = self.copies.known(partition);
-        let row =
-            shard.and_then(|shard| Some(whole_object(shard.lock().partition(partition)?, key)));
+        let row = shard
+            .and_then(|shard| Some(whole_object(shard.lock().partition(partition)?.rows(), key)));
         match row {
             Some(Ok(object)) => call.send(from, PeerMessage::Known(question, object)),
             // A row that cannot be read is no answer: the peer counts the answers.

@@ -18,7 +18,7 @@ use netdb_decisions::{Decisions, Proposal};
 use netdb_replication::{
     Call, Consistency, Effect, OrderedGuard, Reply, ReplyTo, Request, Requester, View,
 };
-use netdb_store::{InjectedFault, Partition};
+use netdb_store::InjectedFault;
 
 use super::Coordinator;
 use super::leasing::is_leased;
@@ -74,7 +74,7 @@ impl LockedShard<'_> {
                 && (!is_leased(request, task.consistency)
                     || copies.leases().is_current(Some(id), task.arrived))
         };
-        (self.shard.partition(id)).is_some_and(Partition::has_collections)
+        (self.shard.partition(id)).is_some_and(|copy| copy.keys().has_collections())
             || !request.counts() && !is_current()
     }
 
@@ -215,8 +215,8 @@ impl<'a> ShardBatch<'a> {
             && leases.is_current(Some(partition), now.mono);
         let copy = held.shard.partition(partition).filter(|_| is_current)?;
         Some(KeyContents {
-            has_value: copy.value_of(key, now.wall_ms).ok()?.is_some(),
-            elements: rows_of_elements(copy, key).ok()?,
+            has_value: copy.keys().value_of(key, now.wall_ms).ok()?.is_some(),
+            elements: rows_of_elements(copy.keys(), key).ok()?,
         })
     }
 

@@ -218,11 +218,11 @@ impl Coordinator {
             self.copies.keyspace().partitions > copy.id().0
                 && group.owners.contains(&holder)
                 // An incomplete copy confirms writes too, and may be the only giver that has them.
-                && !(copy.is_rebuilding() && self.copies.breaks(InjectedFault::HideIncompleteCopies))
+                && !(copy.rows().is_rebuilding() && self.copies.breaks(InjectedFault::HideIncompleteCopies))
         };
         for shard in self.copies.each_shard() {
             for copy in shard.partitions().filter(is_shared) {
-                let (partition, hash) = (copy.id(), copy.hash());
+                let (partition, hash) = (copy.id(), copy.clock().hash());
                 let revision = shard.repeats.revision(partition);
                 let sent = versions.insert(partition, (hash, revision));
                 let former_owners = former_owners.take(partition);

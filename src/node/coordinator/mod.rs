@@ -311,8 +311,8 @@ impl Coordinator {
     fn is_decided(&self, shard: &Shard, task: &Task<'_>, request: &Request) -> bool {
         let (id, wall_ms) = (task.partition, task.call.now().wall_ms);
         let depends_on_key = |(copy, key): (&Partition, &Bytes)| {
-            matches!(copy.value_of(key, wall_ms), Ok(Some(_)))
-                || request.persists() && matches!(copy.has_end(key), Ok(true))
+            matches!(copy.keys().value_of(key, wall_ms), Ok(Some(_)))
+                || request.persists() && matches!(copy.keys().has_end(key), Ok(true))
         };
         request.rewrites()
             && self.can_decide(task.view, id, task.consistency.write)
@@ -338,7 +338,7 @@ impl Coordinator {
         let referee = view
             .referee(id)
             .filter(|id| *id != view.me && leases.is_timely(*id));
-        referee.filter(|_| copy.has_contested_version(&row))
+        referee.filter(|_| copy.history().has_contested_version(&row))
     }
 
     /// Whether a write that could merge should rather be decided: a majority can be reached, none of it
@@ -438,7 +438,7 @@ impl Coordinator {
             && let Some(copy) = shard.partition(id)
         {
             let mut dots = DotSet::new();
-            (request.keys().iter()).for_each(|key| dots.join(&copy.unspread(key)));
+            (request.keys().iter()).for_each(|key| dots.join(&copy.history().unspread(key)));
             if !dots.is_empty() {
                 call.send(from, PrimaryMessage::Preceding(vec![(id, dots)]).into());
             }

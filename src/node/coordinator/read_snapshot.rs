@@ -6,10 +6,8 @@ use std::sync::Arc;
 use netdb_core::clock::DotSet;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, Ordered, Reply, Request, WritePolicy,
-};
-use netdb_store::{Partition, PartitionSnapshot};
+use netdb_replication::{Call, Consistency, ConsistencyLevel, Ordered, Reply, Request};
+use netdb_store::PartitionSnapshot;
 use serde::{Deserialize, Serialize};
 
 use super::Coordinator;
@@ -50,7 +48,7 @@ impl Coordinator {
     pub fn can_snapshot_soon(&self, ids: &[PartitionId]) -> bool {
         let view = self.copies.view();
         let is_fit = |id: &PartitionId| {
-            view.group(*id).is_owner && self.copies.copy_is(*id, Partition::can_freeze)
+            view.group(*id).is_owner && self.copies.copy_is(*id, |copy| copy.rows().can_freeze())
         };
         self.can_catch_up() && ids.iter().all(is_fit)
     }
@@ -96,10 +94,7 @@ impl ReadSnapshot {
     /// answer such a request.
     pub fn read(&mut self, now: Now, request: Request) -> Option<Reply> {
         let id = request.partition(&self.copies.keyspace());
-        let snapshot = self
-            .partitions
-            .get_mut(&id)
-            .filter(|_| !request.is_write())?;
+        let snapshot = self.partitions.get(&id).filter(|_| !request.is_write())?;
         self.copies.note_use(&request);
         let (view, effects, client) = (self.copies.current_view(), &mut Vec::new(), &mut || None);
         let task = &mut Task::new(
@@ -109,10 +104,6 @@ impl ReadSnapshot {
             &view,
             client,
         );
-        replied(
-            snapshot.read(|copy| {
-                Executor::of_draft(copy, WritePolicy::default()).submit(task, request)
-            })?,
-        )
+        replied(snapshot.read(|copy| Executor::of_snapshot(copy).submit(task, request))?)
     }
 }

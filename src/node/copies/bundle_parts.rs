@@ -45,7 +45,7 @@ impl Copies {
             return false;
         };
         let id = request.partition(&self.keyspace());
-        let shown = self.with_copy(id, |copy| copy.shown(key, wall_ms));
+        let shown = self.with_copy(id, |copy| copy.keys().shown(key, wall_ms));
         matches!(shown, Some(Ok(Some(_))))
     }
 }

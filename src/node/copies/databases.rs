@@ -30,6 +30,7 @@ impl Copies {
         let shard = self.shard_of(SYSTEM).lock();
         let read = shard
             .partition(SYSTEM)?
+            .keys()
             .value_so_far(&value_row(database_order_key()));
         let is_read = read.is_ok();
         let stored = read
@@ -49,7 +50,7 @@ impl Copies {
         let mut sums = BTreeMap::<Namespace, KeyCounts>::new();
         for shard in self.each_shard() {
             for partition in shard.partitions().filter(|one| one.id() != SYSTEM) {
-                for (namespace, share) in partition.shares() {
+                for (namespace, share) in partition.keys().shares() {
                     let sum = sums.entry(namespace).or_default();
                     *sum = sum.with(share, u64::saturating_add);
                 }

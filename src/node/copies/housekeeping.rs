@@ -39,7 +39,7 @@ impl Copies {
         reported.store(now_ms, Relaxed);
         for shard in self.shards.iter().filter(|_| self.changes.is_wanted()) {
             for (id, partition) in &mut shard.lock().partitions {
-                if let Err(error) = partition.report_expired(before_ms + 1, now_ms) {
+                if let Err(error) = partition.expirer().report_expired(before_ms + 1, now_ms) {
                     call.storage_failed(*id, &error);
                 }
             }
@@ -82,6 +82,7 @@ impl Copies {
                 if on_duty && group.is_owner {
                     partition.meet(&group.receivers(), view.is_single());
                     let pushes = partition
+                        .writer()
                         .collapse(COLLAPSED_MAX)
                         .inspect_err(|error| call.storage_failed(*id, error));
                     for push in pushes.unwrap_or_default() {

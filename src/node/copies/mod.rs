@@ -287,7 +287,7 @@ impl Copies {
     }
 
     pub(crate) fn is_whole(&self, id: PartitionId) -> bool {
-        self.copy_is(id, Partition::is_whole)
+        self.copy_is(id, |copy| copy.rows().is_whole())
     }
 
     /// Whether this node serves requests for keys of the partition itself, and does not forward
@@ -300,7 +300,7 @@ impl Copies {
 
     /// Whether this node serves a copy that it is rebuilding, because it reaches no other owner.
     pub fn serves_incomplete(&self, id: PartitionId) -> bool {
-        self.serves(id) && self.copy_is(id, Partition::is_rebuilding)
+        self.serves(id) && self.copy_is(id, |copy| copy.rows().is_rebuilding())
     }
 
     /// Whether this node gets every write of a key, from any node.
@@ -313,8 +313,10 @@ impl Copies {
     pub fn fingerprint(&self, draft: Option<&Draft>, now: Now, key: &Bytes) -> Option<u64> {
         let id = self.keyspace().partition_of(key);
         let reply = match draft {
-            Some(draft) => fingerprint(draft.partition(id)?, now, key),
-            None if self.has_copy(key) => self.with_copy(id, |copy| fingerprint(copy, now, key))?,
+            Some(draft) => fingerprint(draft.partition(id)?.keys(), now, key),
+            None if self.has_copy(key) => {
+                self.with_copy(id, |copy| fingerprint(copy.keys(), now, key))?
+            }
             None => return None,
         };
         match reply {
@@ -326,7 +328,7 @@ impl Copies {
     /// Whether this node has a copy of the partition of `key`, and that shows nothing under it.
     pub fn lacks_key(&self, key: &Bytes, wall_ms: u64) -> bool {
         let id = self.keyspace().partition_of(key);
-        let is_lacking = |copy: &Partition| matches!(copy.shown(key, wall_ms), Ok(None));
+        let is_lacking = |copy: &Partition| matches!(copy.keys().shown(key, wall_ms), Ok(None));
         self.view().group(id).is_owner && self.copy_is(id, is_lacking)
     }
 

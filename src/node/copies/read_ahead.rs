@@ -240,16 +240,19 @@ fn positions_read_by(request: &Request) -> Option<(i64, i64)> {
 
 /// The pages between two positions that are not in memory; none if the value row itself is not.
 fn missing_pages(copy: &Partition, row: &[u8], start: i64, end: i64) -> Option<Vec<Bytes>> {
-    let shown = copy.is_at_hand(row).then(|| copy.read(row, 0))?;
+    let shown = copy
+        .rows()
+        .is_at_hand(row)
+        .then(|| copy.rows().read(row, 0))?;
     let Some(head) = shown.ok().flatten().and_then(|version| version.head()) else {
         return Some(Vec::new());
     };
     let (pages, bytes) = (
-        StringPages::of(copy, row, head),
+        StringPages::of(copy.rows(), row, head),
         positions(head.length as usize, start, end),
     );
     let names = pages_of(bytes).map(|page| pages.row(page.start));
-    Some(names.filter(|name| !copy.is_at_hand(name)).collect())
+    Some(names.filter(|name| !copy.rows().is_at_hand(name)).collect())
 }
 
 impl Copies {
@@ -343,12 +346,12 @@ impl Copies {
     fn missing(&self, mut reads: Vec<Ahead>) -> Vec<Ahead> {
         reads.retain_mut(|read| {
             self.copy_is(read.partition, |partition| match &read.names {
-                RowNames::One(name) => !partition.is_at_hand(name),
+                RowNames::One(name) => !partition.rows().is_at_hand(name),
                 RowNames::Pages(row, start, end) => {
                     missing_pages(partition, row, *start, *end).is_none_or(|of| !of.is_empty())
                 }
                 _ => {
-                    read.reads_rows |= partition.lists_by_rows();
+                    read.reads_rows |= partition.keys().lists_by_rows();
                     true
                 }
             })
@@ -365,10 +368,10 @@ impl Copies {
     /// Brings any row into memory, like [`prefetch`](Self::prefetch). The shard is not locked while
     /// the disk is read.
     fn fetch_row(&self, id: PartitionId, name: Bytes) -> Option<usize> {
-        let fetch = self.with_copy(id, |copy| copy.begin_fetch(name))??;
+        let fetch = self.with_copy(id, |copy| copy.rows().begin_fetch(name))??;
         // An error is left to the request that needs the row.
         let row = fetch.read().ok()?;
-        self.with_copy(id, |copy| copy.end_fetch(&fetch, row.as_ref()))?;
+        self.with_copy(id, |copy| copy.rows().end_fetch(&fetch, row.as_ref()))?;
         Some(row.map_or(0, |row| row.versions.value_bytes()))
     }
 }

@@ -112,7 +112,7 @@ impl Copies {
 
     /// Whether a field of any hash has an expiry time.
     pub fn has_expiring_fields(&self) -> bool {
-        self.any(|copy| copy.has_expiring_fields().unwrap_or(false))
+        self.any(|copy| copy.keys().has_expiring_fields().unwrap_or(false))
     }
 
     /// How many writes each member lacked at the last comparison with it, in all partitions that it

@@ -54,10 +54,10 @@ impl EvictionHand {
             let shard = copies.shard_of(self.partition).lock();
             let copy = shard
                 .partition(self.partition)
-                .filter(|copy| copy.is_whole() && view.group(copy.id()).is_owner);
+                .filter(|copy| copy.rows().is_whole() && view.group(copy.id()).is_owner);
             let mut rest = Namespace::among(namespaces).filter(|one| *one >= self.namespace);
-            let Some((copy, namespace)) =
-                copy.and_then(|copy| Some((copy, rest.find(|one| copy.share(*one).keys > 0)?)))
+            let Some((copy, namespace)) = copy
+                .and_then(|copy| Some((copy, rest.find(|one| copy.keys().share(*one).keys > 0)?)))
             else {
                 passed += self.pass(None, partitions);
                 continue;
@@ -69,6 +69,7 @@ impl EvictionHand {
             };
             // What cannot be read is counted as damage, and passed over here.
             let (found, next) = copy
+                .keys()
                 .sample(namespace, from, SAMPLE_KEYS - sample.len())
                 .unwrap_or_default();
             examined += found.len().max(1);
@@ -136,10 +137,10 @@ fn worth(
     policy: EvictionPolicy,
     wall_ms: u64,
 ) -> Result<Option<u64>, StoreError> {
-    if CollectionKind::ordered_of(name).is_some() && has_claims(copy, key)? {
+    if CollectionKind::ordered_of(name).is_some() && has_claims(copy.keys(), key)? {
         return Ok(None);
     }
-    let ends_at_ms = || ends_at_ms(copy, key);
+    let ends_at_ms = || ends_at_ms(copy.keys(), key);
     Ok(match policy.order() {
         None => None,
         Some(VictimOrder::Ttl) => ends_at_ms()?.map(|at_ms| at_ms.saturating_sub(wall_ms)),

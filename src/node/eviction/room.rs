@@ -126,7 +126,8 @@ impl Eviction {
         {
             // Nearly all keys are gone as a whole, which is quick to see.
             let id = self.copies.keyspace().partition_of(&key);
-            let has_rows = |copy: &Partition| copy.has_rows_of_elements(&key).unwrap_or(false);
+            let has_rows =
+                |copy: &Partition| copy.keys().has_rows_of_elements(&key).unwrap_or(false);
             if self.copies.copy_is(id, has_rows) {
                 evictor.unfinished.push(key);
             }

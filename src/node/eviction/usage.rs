@@ -37,9 +37,9 @@ impl Pressure {
     /// The bytes of a copy in the measure of this limit. Only their differences mean something.
     pub(super) fn bytes_of(&self, copy: &Partition) -> u64 {
         if self.is_of_memory {
-            copy.footprint()
+            copy.keys().footprint()
         } else {
-            copy.weights().sum()
+            copy.keys().weights().sum()
         }
     }
 }
@@ -51,11 +51,11 @@ impl DataWeights {
         for shard in copies.shards() {
             for copy in shard.lock().partitions().filter(|copy| copy.id() != SYSTEM) {
                 also(copy);
-                if !copy.weights().is_counted() {
+                if !copy.keys().weights().is_counted() {
                     uncounted = Some(copy.id());
                     continue;
                 }
-                for (namespace, weight) in copy.weights().iter() {
+                for (namespace, weight) in copy.keys().weights().iter() {
                     of_each[namespace.index()] = of_each[namespace.index()].saturating_add(weight);
                 }
             }
@@ -97,7 +97,7 @@ impl Evictor {
         let order = copies.database_order(|| ());
         let mut counts = [KeyCounts::default(); DATABASES as usize];
         let weights = DataWeights::of(copies, |copy| {
-            for (namespace, share) in copy.shares() {
+            for (namespace, share) in copy.keys().shares() {
                 let sum = &mut counts[namespace.index()];
                 *sum = sum.with(share, u64::saturating_add);
             }
@@ -152,7 +152,15 @@ impl Evictor {
     /// Counts some rows of the partitions without weights, beginning with this one. Returns false if the
     /// rows cannot be read now; the count then begins again at a later look.
     pub(super) fn count_on(&mut self, copies: &Copies, id: PartitionId) -> bool {
-        let begin = || copies.shard_of(id).lock().partition(id)?.census().ok();
+        let begin = || {
+            copies
+                .shard_of(id)
+                .lock()
+                .partition(id)?
+                .keys()
+                .census()
+                .ok()
+        };
         let Some(mut census) = self.counting.take().or_else(begin) else {
             return false;
         };

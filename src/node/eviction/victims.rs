@@ -71,7 +71,7 @@ impl Evictor {
         let (view, shard) = (copies.view(), &mut *copies.shard_of(id).lock());
         let hidden = shard
             .partition(id)
-            .map(|copy| hidden_rows(copy, key, wall_ms));
+            .map(|copy| hidden_rows(copy.keys(), key, wall_ms));
         let writes = hidden.and_then(Result::ok).unwrap_or_default();
         delete(shard, call, &view, id, writes, wall_ms).is_ok_and(|rows| !rows.is_empty())
     }
@@ -80,10 +80,10 @@ impl Evictor {
 /// Whether a concurrent decision could leave a part of the key: some elements, some pages of a long
 /// string, or one addition to a number. Any other write of a value replaces all of that value.
 fn has_parts(copy: &Partition, key: &Bytes) -> Result<bool, StoreError> {
-    if copy.has_collections() && copy.has_rows_of_elements(key)? {
+    if copy.keys().has_collections() && copy.keys().has_rows_of_elements(key)? {
         return Ok(true);
     }
-    let value = copy.value_of(key, 0)?;
+    let value = copy.keys().value_of(key, 0)?;
     Ok(value.is_some_and(|shown| shown.head().is_some() || Decimal::parse(&shown.value).is_some()))
 }
 
@@ -101,11 +101,11 @@ fn delete(
     };
     let group = view.group(id);
     copy.meet(&group.receivers(), view.is_single());
-    copy.warm(writes.keys().map(|row| &row[..]));
+    copy.rows().warm(writes.keys().map(|row| &row[..]));
     let pushes = if copy.breaks(InjectedFault::EvictWinnerOnly) {
         delete_winners(copy, writes, wall_ms)
     } else {
-        copy.write_all(writes.into_iter(), wall_ms)
+        copy.writer().write_all(writes.into_iter(), wall_ms)
     };
     let pushes = pushes.inspect_err(|error| call.storage_failed(id, error))?;
     let rows = Vec::from_iter(pushes.iter().map(|push| push.key.clone()));
@@ -124,10 +124,10 @@ fn delete_winners(
 ) -> Result<Vec<Push>, StoreError> {
     let mut pushes = Vec::new();
     for (row, write) in writes {
-        let versions = copy.versions(&row)?;
+        let versions = copy.rows().versions(&row)?;
         let winner = versions.iter().max_by_key(|(_, version)| version.hlc);
         let context = VersionVector::from_iter(winner.map(|(dot, _)| (dot.actor, dot.n)));
-        pushes.extend(copy.write(row, write, Some(&context), wall_ms)?);
+        pushes.extend(copy.writer().write(row, write, Some(&context), wall_ms)?);
     }
     Ok(pushes)
 }

@@ -26,7 +26,7 @@ impl Executor<'_> {
         alter: CollectionWrite,
     ) -> Outcome {
         let (writes, mut reply) = altered(
-            self.copy,
+            self.copy(),
             key,
             kind,
             alter,
@@ -43,20 +43,20 @@ impl Executor<'_> {
     /// client's actual request, which reports whether the key existed.
     pub(crate) fn clear(&mut self, task: &mut Task<'_>, key: &Bytes) -> Outcome {
         // A range might leave only hidden rows, as if the key had not existed.
-        if let Some(cut) = StreamCut::of(self.copy, key)?
-            && let (rows, true) = cut.left(self.copy, key, ELEMENTS_MAX)?
+        if let Some(cut) = StreamCut::of(self.copy().keys(), key)?
+            && let (rows, true) = cut.left(self.copy().keys(), key, ELEMENTS_MAX)?
         {
             return self.write_all(task, deletes(rows), |_| Reply::Cleared(true));
         }
         let mut many = CollectionKind::ALL.into_iter().filter(|kind| {
-            let elements = self.copy.elements(*kind, key);
+            let elements = self.copy().keys().elements(*kind, key);
             elements.is_ok_and(|elements| self.is_worth_a_range(task, elements.rows))
         });
         if let Some(kind) = many.next() {
-            let range = all_but_some(self.copy, key, kind, CLEARED_MAX)?;
+            let range = all_but_some(self.copy().keys(), key, kind, CLEARED_MAX)?;
             return self.delete_range(task, range, |_| Reply::Cleared(true));
         }
-        let writes = some_of_many(self.copy, key, CLEARED_MAX)?;
+        let writes = some_of_many(self.copy().keys(), key, CLEARED_MAX)?;
         let has_more = !writes.is_empty();
         self.write_all(task, writes, |_| Reply::Cleared(has_more))
     }
@@ -64,7 +64,11 @@ impl Executor<'_> {
     /// Deletes some elements of a key, unless a plain write can now delete all of them.
     pub(crate) fn clear_if_needed(&mut self, task: &mut Task<'_>, key: &Bytes) -> Outcome {
         // The write of an existing value may become a decision, which cannot delete a range.
-        let has_value = self.copy.value_of(key, task.call.now().wall_ms)?.is_some();
+        let has_value = self
+            .copy()
+            .keys()
+            .value_of(key, task.call.now().wall_ms)?
+            .is_some();
         if has_value || self.range_within(task, key)?.is_none() {
             return self.clear(task, key);
         }
@@ -77,16 +81,18 @@ impl Executor<'_> {
         task: &Task<'_>,
         key: &Bytes,
     ) -> Result<Option<NameRange>, StoreError> {
-        let (copy, rows) = (&*self.copy, rows_of_elements(self.copy, key)?);
-        if !copy.is_whole()
+        let (copy, rows) = (self.copy(), rows_of_elements(self.copy().keys(), key)?);
+        if !copy.rows().is_whole()
             || !self.is_worth_a_range(task, rows)
-            || StreamCut::of(copy, key)?.is_some()
+            || StreamCut::of(copy.keys(), key)?.is_some()
         {
             return Ok(None);
         }
         for kind in CollectionKind::ALL {
-            if copy.elements(kind, key)?.rows == rows && copy.can_hide(&kind.collection(key))? {
-                return all_but_some(copy, key, kind, CLEARED_MAX).map(Some);
+            if copy.keys().elements(kind, key)?.rows == rows
+                && copy.rows().can_hide(&kind.collection(key))?
+            {
+                return all_but_some(copy.keys(), key, kind, CLEARED_MAX).map(Some);
             }
         }
         Ok(None)
@@ -96,7 +102,7 @@ impl Executor<'_> {
     pub(crate) fn empty(&mut self, task: &mut Task<'_>, after: Option<&[u8]>) -> Outcome {
         let emptied = |next| move |dot| Reply::Emptied { dot, next };
         if after.is_none_or(|after| after == BEHIND_ENDS)
-            && self.is_worth_a_range(task, self.copy.stats().rows as u64)
+            && self.is_worth_a_range(task, self.copy().stats().rows as u64)
         {
             // The expiry of elements must outlast the elements, so it is deleted afterwards.
             let range = NameRange {
@@ -104,14 +110,14 @@ impl Executor<'_> {
                 until: None,
             };
             // While an earlier range is being removed, this step only waits, and the next begins anew.
-            let next = if self.copy.is_removing() {
+            let next = if self.copy().rows().is_removing() {
                 range.after.clone()
             } else {
                 Bytes::new()
             };
             return self.delete_range(task, range, emptied(Some(next)));
         }
-        let (writes, next) = some_of_all(self.copy, after, CLEARED_MAX)?;
+        let (writes, next) = some_of_all(self.copy().keys(), after, CLEARED_MAX)?;
         self.write_all(task, writes, emptied(next))
     }
 
@@ -133,16 +139,16 @@ impl Executor<'_> {
                 })
             }
         };
-        task.is_deletion = at_ms.is_some_and(|at_ms| at_ms <= self.copy.judged_at(wall_ms));
-        let (writes, done) = match ended(self.copy, key, at_ms, only_if, wall_ms) {
+        task.is_deletion = at_ms.is_some_and(|at_ms| at_ms <= self.copy().judged_at(wall_ms));
+        let (writes, done) = match ended(self.copy(), key, at_ms, only_if, wall_ms) {
             Err(RequestError::InSteps(_)) => {
                 return self.write_with_range(task, key.clone(), Write::Delete, changed(true));
             }
             planned => planned?,
         };
         if task.is_deletion {
-            self.copy.note_deletion(key);
-            task.leaves_rows = StreamCut::of(self.copy, key)?.is_some();
+            self.copy().note_deletion(key);
+            task.leaves_rows = StreamCut::of(self.copy().keys(), key)?.is_some();
         }
         self.write_all(task, writes, changed(done))
     }

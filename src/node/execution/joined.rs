@@ -90,9 +90,9 @@ impl Executor<'_> {
                 Joinable::Add(fields) => entries.push(fields),
             }
         }
-        let partition = &*self.copy;
+        let partition = self.copy();
         let now_ms = partition.judged_at(task.call.now().wall_ms);
-        let expiry = checked(partition, key, kind, now_ms)?;
+        let expiry = checked(partition.keys(), key, kind, now_ms)?;
         let state = CollectionState::of(partition, kind, key, expiry, now_ms)?;
         let (writes, mut replies) = match pops.first() {
             Some((side, _)) => {

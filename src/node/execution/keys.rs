@@ -20,7 +20,9 @@ pub(crate) fn scan(
 ) -> Result<Reply, StoreError> {
     let count = count.clamp(1, KEYS_MAX);
     // One extra key tells where the next reply starts.
-    let (found, next) = partition.keys_in(namespace, from, count.saturating_add(1))?;
+    let (found, next) = partition
+        .keys()
+        .keys_in(namespace, from, count.saturating_add(1))?;
     let (mut keys, mut bytes, mut last) = (Vec::new(), 0_usize, None);
     let mut same_hash = 0;
     for (hash, key) in found {
@@ -31,7 +33,7 @@ pub(crate) fn scan(
                 next: Some(hash),
             });
         }
-        if partition.has_something(&key, now.wall_ms)? {
+        if partition.keys().has_something(&key, now.wall_ms)? {
             if last != Some(hash) {
                 (last, same_hash) = (Some(hash), keys.len());
             }
@@ -57,7 +59,7 @@ pub(crate) fn names(
     let count = count.clamp(1, KEYS_MAX);
     let (mut keys, mut bytes) = (Vec::new(), 0_usize);
     loop {
-        let found = partition.names_in(prefix, after.as_deref(), count)?;
+        let found = partition.keys().names_in(prefix, after.as_deref(), count)?;
         let is_all = found.len() < count;
         after = found.last().cloned();
         for key in found {
@@ -67,7 +69,7 @@ pub(crate) fn names(
                     next: Some(0),
                 });
             }
-            if partition.has_key(&key, now.wall_ms)? {
+            if partition.keys().has_key(&key, now.wall_ms)? {
                 bytes = bytes.saturating_add(key.len());
                 keys.push(key);
             }

@@ -16,7 +16,7 @@ use netdb_replication::{
     Call, CollectionRead, ConsistencyLevel, KeyRead, QueuePlace, QueueStep, Reply, Request,
     RequestError, StreamWait, WritePolicy,
 };
-use netdb_store::{KnownRow, Partition, StoreError, VisibleKey, Write};
+use netdb_store::{KnownRow, Partition, PartitionDraft, StoreError, VisibleKey, Write};
 
 use self::keys::{names, scan};
 use crate::collections::read;
@@ -29,12 +29,17 @@ use crate::shard::repeats::Repeats;
 use crate::shard::task::{Outcome, Task};
 use crate::shard::wait_queues::{QueueKey, WaitQueues};
 
-/// A copy or a draft, while a request runs on it.
+/// Runs requests on one partition.
 pub(crate) struct Executor<'a> {
-    copy: &'a mut Partition,
+    target: Target<'a>,
     policy: WritePolicy,
-    /// None for a draft, on which nothing waits.
-    waits: Option<CopyWaiters<'a>>,
+}
+
+/// What a request runs on. Requests can wait only on a copy.
+enum Target<'a> {
+    Copy(&'a mut Partition, CopyWaiters<'a>),
+    Draft(&'a mut PartitionDraft),
+    Snapshot(&'a Partition),
 }
 
 /// Where the requests of a copy wait.
@@ -57,40 +62,57 @@ impl<'a> Executor<'a> {
             ..
         } = shard;
         let copy = partitions.get_mut(&id).ok_or(StoreError::Rebuilding(id))?;
+        let waits = CopyWaiters {
+            quorums,
+            removals,
+            repeats,
+            wait_queues,
+        };
         Ok(Self {
-            copy,
+            target: Target::Copy(copy, waits),
             policy: *policy,
-            waits: Some(CopyWaiters {
-                quorums,
-                removals,
-                repeats,
-                wait_queues,
-            }),
         })
     }
 
-    pub(crate) fn of_draft(copy: &'a mut Partition, policy: WritePolicy) -> Self {
+    pub(crate) fn of_draft(draft: &'a mut PartitionDraft, policy: WritePolicy) -> Self {
+        let target = Target::Draft(draft);
+        Self { target, policy }
+    }
+
+    pub(crate) fn of_snapshot(copy: &'a Partition) -> Self {
         Self {
-            copy,
-            policy,
-            waits: None,
+            target: Target::Snapshot(copy),
+            policy: WritePolicy::default(),
         }
     }
 
-    /// The copy, and where its requests wait. A request that must wait cannot run on a draft.
+    fn copy(&self) -> &Partition {
+        match &self.target {
+            Target::Copy(copy, _) => copy,
+            Target::Draft(draft) => draft.copy(),
+            Target::Snapshot(copy) => copy,
+        }
+    }
+
+    /// Whether requests run on the copy itself, and so can wait.
+    fn is_live(&self) -> bool {
+        matches!(self.target, Target::Copy(..))
+    }
+
+    /// The copy, and where its requests wait.
     fn live(&mut self) -> Result<(&mut Partition, &mut CopyWaiters<'a>), RequestError> {
-        Ok((
-            self.copy,
-            self.waits.as_mut().ok_or(RequestError::Interrupted)?,
-        ))
+        match &mut self.target {
+            Target::Copy(copy, waits) => Ok((copy, waits)),
+            _ => Err(RequestError::Interrupted),
+        }
     }
 
     /// Calls the clients that wait for elements, and returns whether rows of a range are to be removed.
-    pub(crate) fn finish_write(self, call: &mut Call<'_>) -> bool {
-        if let Some(waits) = self.waits {
-            waits.wait_queues.call(call, self.copy);
+    pub(crate) fn finish_write(mut self, call: &mut Call<'_>) -> bool {
+        if let Ok((copy, waits)) = self.live() {
+            waits.wait_queues.call(call, copy);
         }
-        self.copy.is_removing()
+        self.copy().rows().is_removing()
     }
 
     /// Runs a client's request on one of its partitions.
@@ -102,10 +124,12 @@ impl<'a> Executor<'a> {
                 return self.read(task, key, ReadQuery::Slice(start, end));
             }
             Request::Length { key } => return self.read(task, key, ReadQuery::Length),
-            Request::Find { key } => match read_elements(self.copy, &key, ReadQuery::Value, now) {
-                Err(RequestError::WrongType) => Reply::Value(None),
-                _ => return self.read(task, key, ReadQuery::Value),
-            },
+            Request::Find { key } => {
+                match read_elements(self.copy(), &key, ReadQuery::Value, now) {
+                    Err(RequestError::WrongType) => Reply::Value(None),
+                    _ => return self.read(task, key, ReadQuery::Value),
+                }
+            }
             Request::Each { keys, read } => self.read_each(task, keys, read)?,
             Request::Lookup { key } => return self.read(task, key, ReadQuery::Version),
             Request::Exists { key } => return self.read(task, key, ReadQuery::Existence),
@@ -123,25 +147,27 @@ impl<'a> Executor<'a> {
                 expire_at_ms,
             } => return self.put(task, key, value, expire_at_ms, Some(&context)),
             Request::Delete { key, context } => return self.delete(task, key, context.as_deref()),
-            Request::Count { .. } => {
-                Reply::Count(self.copy.key_count(Namespace::PLAIN, now.wall_ms)?)
-            }
+            Request::Count { .. } => Reply::Count(
+                self.copy()
+                    .keys()
+                    .key_count(Namespace::PLAIN, now.wall_ms)?,
+            ),
             Request::Scan { from, count, .. } => {
-                scan(self.copy, Namespace::PLAIN, now, from, count)?
+                scan(self.copy(), Namespace::PLAIN, now, from, count)?
             }
             Request::Names {
                 prefix,
                 after,
                 count,
                 ..
-            } => names(self.copy, now, &prefix, after, count)?,
-            Request::Progress { on_disk, .. } => match &mut self.waits {
-                Some(waits) => return waits.quorums.tell_clock(task, self.copy, on_disk),
-                None => Reply::Progress(self.copy.clock().clone()),
+            } => names(self.copy(), now, &prefix, after, count)?,
+            Request::Progress { on_disk, .. } => match self.live() {
+                Ok((copy, waits)) => return waits.quorums.tell_clock(task, copy, on_disk),
+                Err(_) => Reply::Progress(self.copy().clock().clone()),
             },
             Request::Update { key, change } => return self.update(task, key, change),
-            Request::Fingerprint { key } => read::fingerprint(self.copy, now, &key)?,
-            Request::Ask { key, kind, ask } => read::answer(self.copy, now, &key, kind, ask)?,
+            Request::Fingerprint { key } => read::fingerprint(self.copy().keys(), now, &key)?,
+            Request::Ask { key, kind, ask } => read::answer(self.copy(), now, &key, kind, ask)?,
             Request::Alter { key, kind, alter } => return self.alter(task, &key, kind, alter),
             Request::WaitQueue {
                 key,
@@ -211,12 +237,19 @@ impl<'a> Executor<'a> {
         context: Option<&VersionVector>,
     ) -> Outcome {
         // Claimed elements are deleted too, but for clients they were gone already.
-        let was_gone = self.copy.is_all_claimed(&key, task.call.now().wall_ms)?;
+        let was_gone = self
+            .copy()
+            .keys()
+            .is_all_claimed(&key, task.call.now().wall_ms)?;
         // A decision may be creating the missing key from another key of the bundle (R87).
         let deletes_missing = task.call.bundle().is_some_and(|bundle| bundle.deletes_any)
             && task.group().size() > 1
-            && self.copy.versions(&borrowed_value_row(&key))?.is_empty()
-            && !self.copy.has_rows_of_elements(&key)?;
+            && self
+                .copy()
+                .rows()
+                .versions(&borrowed_value_row(&key))?
+                .is_empty()
+            && !self.copy().keys().has_rows_of_elements(&key)?;
         task.is_deletion = deletes_missing;
         let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone && !deletes_missing));
         let known = KnownRow {
@@ -245,7 +278,7 @@ impl<'a> Executor<'a> {
             read::answer(copy, task.call.now(), key, *kind, CollectionRead::Count),
             wait,
         ) {
-            (Ok(_), Some(wait)) => callable(copy, key, wait, task.call.now().wall_ms)?,
+            (Ok(_), Some(wait)) => callable(copy.keys(), key, wait, task.call.now().wall_ms)?,
             // The consumers of a stream that was replaced get an error.
             (Err(RequestError::WrongType), Some(wait))
                 if matches!(**wait, StreamWait::Group(_)) =>
@@ -268,12 +301,12 @@ impl<'a> Executor<'a> {
     }
 
     fn read(&mut self, task: &mut Task<'_>, key: Bytes, question: ReadQuery) -> Outcome {
-        let (now, partition) = (task.call.now(), &*self.copy);
+        let (now, partition) = (task.call.now(), self.copy());
         if let Some(reply) = read_elements(partition, &key, question, now)? {
             return Ok(Some(reply));
         }
         let key = value_row(key);
-        if self.waits.is_none() || task.group().needed(task.consistency.read) <= 1 {
+        if !self.is_live() || task.group().needed(task.consistency.read) <= 1 {
             return Ok(Some(question.ask(partition, &key, now.wall_ms)?));
         }
         let (copy, waits) = self.live()?;
@@ -284,16 +317,16 @@ impl<'a> Executor<'a> {
 /// The reply to a read of a value if the key holds a set or hash instead.
 fn read_elements(partition: &Partition, key: &Bytes, question: ReadQuery, now: Now) -> Outcome {
     // An object is the row of a value: it tells nothing about elements.
-    if matches!(question, ReadQuery::Object) || !partition.has_collections() {
+    if matches!(question, ReadQuery::Object) || !partition.keys().has_collections() {
         return Ok(None);
     }
-    let Some(VisibleKey::Elements(kind)) = partition.shown(key, now.wall_ms)? else {
+    let Some(VisibleKey::Elements(kind)) = partition.keys().shown(key, now.wall_ms)? else {
         return Ok(None);
     };
     match question {
         ReadQuery::Existence => Ok(Some(Reply::Exists(true))),
         ReadQuery::Description => {
-            let held = read::describe(partition, key, kind, now.wall_ms)?;
+            let held = read::describe(partition.keys(), key, kind, now.wall_ms)?;
             Ok(Some(Reply::Held(Some(held))))
         }
         _ => Err(RequestError::WrongType),

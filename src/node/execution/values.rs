@@ -24,7 +24,7 @@ impl Executor<'_> {
         key: Bytes,
         mut change: Change,
     ) -> Outcome {
-        let (partition, wall_ms) = (&*self.copy, task.call.now().wall_ms);
+        let (partition, wall_ms) = (self.copy(), task.call.now().wall_ms);
         if let Change::Set { ends, .. } = &mut change
             && partition.breaks(InjectedFault::BeginLifetimeAtRequest)
         {
@@ -32,9 +32,10 @@ impl Executor<'_> {
         }
         let limits = self.policy.limits;
         let name = borrowed_value_row(&key);
-        let row = partition.read_row(&name)?;
+        let row = partition.rows().read_row(&name)?;
         let mut current = row.versions.value_at(wall_ms);
-        let has_elements = current.is_none() && partition.shown_kind(&key, wall_ms)?.is_some();
+        let has_elements =
+            current.is_none() && partition.keys().shown_kind(&key, wall_ms)?.is_some();
         let Decision { write, changed } = if has_elements {
             match &mut change {
                 &mut Change::End { at_ms, only_if } => {
@@ -80,7 +81,8 @@ impl Executor<'_> {
             });
         } else {
             if matches!(change, Change::Take | Change::Set { is_swap: true, .. }) {
-                current = (current.map(|of| whole_version(partition, &name, of))).transpose()?;
+                current =
+                    (current.map(|of| whole_version(partition.rows(), &name, of))).transpose()?;
             }
             decide(change, current, wall_ms, limits)?
         };
@@ -104,9 +106,11 @@ impl Executor<'_> {
         namespace: Namespace,
         what: NamespaceRequest,
     ) -> Outcome {
-        let (partition, now) = (&*self.copy, task.call.now());
+        let (partition, now) = (self.copy(), task.call.now());
         Ok(Some(match what {
-            NamespaceRequest::Count => Reply::Count(partition.key_count(namespace, now.wall_ms)?),
+            NamespaceRequest::Count => {
+                Reply::Count(partition.keys().key_count(namespace, now.wall_ms)?)
+            }
             NamespaceRequest::Scan { from, count } => scan(partition, namespace, now, from, count)?,
             NamespaceRequest::Empty { after } => {
                 return self.empty_namespace(task, namespace, after.as_deref());
@@ -121,17 +125,17 @@ impl Executor<'_> {
         namespace: Namespace,
         after: Option<&[u8]>,
     ) -> Outcome {
-        let partition = &*self.copy;
+        let partition = self.copy();
         let stats = partition.stats();
         // A range deletes only what this copy has now, so later keys of other namespaces stay.
         if after.is_none()
-            && partition.share(namespace).keys == stats.keys as u64
-            && !partition.is_arriving()
+            && partition.keys().share(namespace).keys == stats.keys as u64
+            && !partition.rows().is_arriving()
             && self.is_worth_a_range(task, stats.rows as u64)
         {
             return self.empty(task, None);
         }
-        let (mut writes, next) = some_of_all(partition, after, CLEARED_MAX)?;
+        let (mut writes, next) = some_of_all(partition.keys(), after, CLEARED_MAX)?;
         writes.retain(|row, _| Namespace::of_row(row) == namespace);
         let next = next.map(|row| namespace.skip_from(row));
         self.write_all(task, writes, |dot| Reply::Emptied { dot, next })

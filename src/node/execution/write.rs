@@ -6,9 +6,9 @@ use netdb_core::object::{end_row, value_row};
 use netdb_replication::{Call, ELEMENTS_MAX, Effect, Reply, RequestError};
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{NameRange, Push};
-use netdb_store::{KnownRow, Partition, Place, StoreError, Write};
+use netdb_store::{KnownRow, Place, StoreError, Write, Writer};
 
-use super::Executor;
+use super::{Executor, Target};
 use crate::collections::clear::{Writes, beside_value, cleared};
 use crate::collections::cut::StreamCut;
 use crate::collections::evicting::{KeyRemoval, ends_at_ms, has_claims};
@@ -25,7 +25,7 @@ impl Executor<'_> {
         known: KnownRow<'_>,
     ) -> Outcome {
         let beside = beside_value(
-            self.copy,
+            self.copy(),
             &key,
             known.context,
             task.call.now().wall_ms,
@@ -36,15 +36,15 @@ impl Executor<'_> {
             beside => beside?,
         };
         if let Some(writes) = &beside {
-            self.copy.note_deletion(&key);
+            self.copy().note_deletion(&key);
             let cuts = writes
                 .get(&end_row(&key))
                 .is_some_and(|end| *end != Write::Delete);
-            task.leaves_rows = cuts || StreamCut::of(self.copy, &key)?.is_some();
+            task.leaves_rows = cuts || StreamCut::of(self.copy().keys(), &key)?.is_some();
         }
         let row = value_row(key);
 
-        let Some(mut writes) = beside.or_else(|| self.waits.is_none().then(Writes::new)) else {
+        let Some(mut writes) = beside.or_else(|| (!self.is_live()).then(Writes::new)) else {
             return self.write(task, row, write, done, known);
         };
         writes.insert(row, write);
@@ -88,11 +88,13 @@ impl Executor<'_> {
         key: &Bytes,
         only_expiring: bool,
     ) -> Outcome {
-        if has_claims(self.copy, key)? || only_expiring && ends_at_ms(self.copy, key)?.is_none() {
+        if has_claims(self.copy().keys(), key)?
+            || only_expiring && ends_at_ms(self.copy().keys(), key)?.is_none()
+        {
             return Ok(Some(Reply::Deleted(None)));
         }
         let mut now = task.call.now();
-        let writes = match KeyRemoval::of(self.copy, key, now.wall_ms)? {
+        let writes = match KeyRemoval::of(self.copy(), key, now.wall_ms)? {
             KeyRemoval::Whole(writes) => writes,
             KeyRemoval::Hiding(writes, at_ms) => {
                 now.wall_ms = at_ms;
@@ -118,7 +120,7 @@ impl Executor<'_> {
         mut writes: Writes,
         done: impl FnOnce(Option<Dot>) -> Reply,
     ) -> Outcome {
-        if writes.len() <= 1 && (writes.is_empty() || self.waits.is_some()) {
+        if writes.len() <= 1 && (writes.is_empty() || self.is_live()) {
             return match writes.pop_first() {
                 Some((row, write)) => self.write(task, row, write, done, KnownRow::default()),
                 None => Ok(Some(done(None))),
@@ -134,26 +136,23 @@ impl Executor<'_> {
         let wall_ms = self.time_for(task, writes.keys());
         let mut writes: Vec<_> = writes.into_iter().collect();
         writes.sort_by_key(|(_, write)| write.place());
-        if self.waits.is_none() {
-            return Ok(Some(done(self.copy.write_draft(writes, wall_ms)?)));
+        if let Target::Draft(draft) = &mut self.target {
+            return Ok(Some(done(draft.write(writes, wall_ms)?)));
         }
         let places = Vec::from_iter(writes.iter().filter_map(|(_, write)| write.place()));
-        let pushes = self.commit(task, |copy| copy.write_all(writes.into_iter(), wall_ms))?;
+        let pushes = self.commit(task, |writer| writer.write_all(writes.into_iter(), wall_ms))?;
         let done = done(pushes.last().map(|push| push.dot));
         self.replicate(task, pushes, Some(&places), bytes, done)
     }
 
     /// The time of a write of these rows, in milliseconds since the Unix epoch.
     fn time_for<'r>(&self, task: &Task<'_>, rows: impl IntoIterator<Item = &'r Bytes>) -> u64 {
-        let earliest = |row: &Bytes| {
-            Some(
-                self.waits
-                    .as_ref()?
-                    .repeats
-                    .earliest_ms(task.partition, row),
-            )
+        let wall_ms = task.call.now().wall_ms;
+        let Target::Copy(_, waits) = &self.target else {
+            return wall_ms;
         };
-        (rows.into_iter().filter_map(earliest)).fold(task.call.now().wall_ms, u64::max)
+        let earliest = |row: &Bytes| waits.repeats.earliest_ms(task.partition, row);
+        rows.into_iter().map(earliest).fold(wall_ms, u64::max)
     }
 
     fn replicate(
@@ -170,7 +169,7 @@ impl Executor<'_> {
                 .for_each(|push| waits.repeats.add_push(push, withdrawn.first_run.before_ms));
         }
         let bytes = bytes.saturating_add(task.range.as_ref().map_or(0, |range| range.needs.bytes));
-        let needs = task.needs(bytes, copy.is_behind());
+        let needs = task.needs(bytes, copy.rows().is_behind());
         Ok(waits.quorums.replicate(task, pushes, places, needs, done))
     }
 
@@ -191,7 +190,9 @@ impl Executor<'_> {
             bundle: task.call.bundle().map(|bundle| bundle.timestamp),
             ..known
         };
-        let pushes = self.commit(task, |copy| copy.write_knowing(key, write, known, wall_ms))?;
+        let pushes = self.commit(task, |writer| {
+            writer.write_knowing(key, write, known, wall_ms)
+        })?;
         let Some(last) = pushes.last() else {
             return Ok(Some(done(None)));
         };
@@ -209,8 +210,8 @@ impl Executor<'_> {
                 && group.guest_primary != Some(*peer)
                 && group.within_reach() > 1
         };
-        self.copy.is_worth_a_range(rows)
-            && self.waits.is_some()
+        self.copy().rows().options().is_worth_a_range(rows)
+            && self.is_live()
             && task.view.awaited.is_empty()
             && group
                 .pushed
@@ -247,11 +248,14 @@ impl Executor<'_> {
     fn commit<T>(
         &mut self,
         task: &Task<'_>,
-        write: impl FnOnce(&mut Partition) -> Result<T, StoreError>,
+        write: impl FnOnce(&mut Writer<'_>) -> Result<T, StoreError>,
     ) -> Result<T, RequestError> {
         let is_staged = task.may_stage && !task.needs(0, false).are_met_alone();
         self.prepare_write(task)?;
-        Ok(self.copy.staging(is_staged, write)?)
+        Ok(self
+            .live()?
+            .0
+            .staging(is_staged, |copy| write(&mut copy.writer()))?)
     }
 }
 

@@ -77,7 +77,7 @@ impl Arrivals {
         if let Some(before) = before {
             overlap.follow(before);
         }
-        overlap.meet_value(|key| matches!(copy.value_of(&key, wall_ms), Ok(Some(_))));
+        overlap.meet_value(|key| matches!(copy.keys().value_of(&key, wall_ms), Ok(Some(_))));
         if let Some(state) = overlap.leaves() {
             self.left.insert(overlap.push().key.clone(), state);
         }
@@ -90,12 +90,12 @@ impl Arrivals {
 /// scores do not, so they are ordered before the deletion only if that cannot have been acknowledged yet.
 fn concurrent_rows(copy: &Partition, push: &Push, is_current: impl Fn() -> bool) -> Vec<Row> {
     let is_ordered = CollectionKind::List.is_of(&push.key)
-        || CollectionKind::SortedSet.is_of(&push.key) && copy.is_removing();
+        || CollectionKind::SortedSet.is_of(&push.key) && copy.rows().is_removing();
     if !is_ordered {
-        copy.kept_in_range(push, ELEMENTS_MAX)
+        copy.history().kept_in_range(push, ELEMENTS_MAX)
     } else if is_current() {
         // The rows of the deletion itself are still there.
-        copy.concurrent_elements(push, 2 * ELEMENTS_MAX)
+        copy.history().concurrent_elements(push, 2 * ELEMENTS_MAX)
     } else {
         Vec::new()
     }

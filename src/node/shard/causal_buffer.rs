@@ -50,7 +50,7 @@ impl CausalBuffer {
         };
         // A range that is being removed is not in the clock yet, so every later push would look early.
         if ready < batch.pushes.len()
-            && !copy.is_removing()
+            && !copy.rows().is_removing()
             && self.0.len() < WAITING_MAX
             && !batch.pushes.iter().any(cannot_wait)
         {

@@ -48,12 +48,13 @@ impl<'a> ListLengths<'a> {
     fn count(&self, row: &Bytes, written_ms: u64) -> Option<(Range<u64>, u64)> {
         let (copy, key) = (self.copy, shared_key_of(row));
         // Redis would refuse a push after a `SET`, so the push counts as the earlier write.
-        if copy.value_of(&key, self.wall_ms).ok()?.is_some() {
+        if copy.keys().value_of(&key, self.wall_ms).ok()?.is_some() {
             return None;
         }
-        let generation = copy.generation(&key, written_ms).ok()?;
+        let generation = copy.keys().generation(&key, written_ms).ok()?;
         let since = |ms| {
-            copy.count_elements(CollectionKind::List, &key, &Expiry::before(ms))
+            copy.keys()
+                .count_elements(CollectionKind::List, &key, &Expiry::before(ms))
                 .ok()
         };
         let has_ended = generation.end <= copy.judged_at(self.wall_ms);

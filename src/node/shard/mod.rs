@@ -113,7 +113,7 @@ impl Shard {
     /// if its copy is incomplete and another owner can be reached.
     pub(crate) fn serves(&self, view: &View, id: PartitionId) -> bool {
         let group = view.group(id);
-        let is_whole = |partition: &Partition| !partition.is_rebuilding();
+        let is_whole = |partition: &Partition| !partition.rows().is_rebuilding();
         let partition = self.partition(id);
         group.is_owner
             && partition.is_some_and(|p| is_whole(p) || group.reachable_owners.is_empty())

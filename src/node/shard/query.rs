@@ -26,15 +26,15 @@ impl ReadQuery {
         wall_ms: u64,
     ) -> Result<Reply, StoreError> {
         if matches!(self, Self::Object) {
-            return whole_object(copy, row).map(Reply::Object);
+            return whole_object(copy.rows(), row).map(Reply::Object);
         }
-        Ok(match (self, copy.read(row, wall_ms)?) {
+        Ok(match (self, copy.rows().read(row, wall_ms)?) {
             (Self::Slice(start, end), Some(version)) => {
                 let wanted = positions(version.length(), start, end);
-                Reply::Value(Some(bytes_of(copy, row, &version, wanted)?))
+                Reply::Value(Some(bytes_of(copy.rows(), row, &version, wanted)?))
             }
             (Self::Value | Self::Version, Some(version)) => {
-                self.answer(Some(whole_version(copy, row, version)?))
+                self.answer(Some(whole_version(copy.rows(), row, version)?))
             }
             (_, version) => self.answer(version),
         })

@@ -476,7 +476,7 @@ impl Quorums {
         if let Some(refused) = task.group().refused(level) {
             return Err(refused);
         }
-        let dots = copy.unspread(key);
+        let dots = copy.history().unspread(key);
         if dots.is_empty() {
             return Ok(Some(done));
         }
@@ -499,7 +499,7 @@ impl Quorums {
         let copy = copies
             .get(&task.partition)
             .filter(|_| is_concerned && self.writes.full().is_none());
-        let unspread = copy.map(|copy| (copy, copy.unspread(key)));
+        let unspread = copy.map(|copy| (copy, copy.history().unspread(key)));
         let Some((copy, dots)) = unspread.filter(|(_, dots)| !dots.is_empty()) else {
             return Some(done);
         };
@@ -532,7 +532,7 @@ impl Quorums {
         // Only owners are asked, so no copy on a joining member can count.
         let needs = QuorumGoal {
             copies: 1,
-            ..task.needs(0, copy.is_behind())
+            ..task.needs(0, copy.rows().is_behind())
         };
         let writing = PendingWrite::new(task.partition, level, part_of, Some(kept));
         self.wait(task, question.id, writing, needs);
@@ -611,7 +611,7 @@ impl Quorums {
         awaited: &AwaitedWrites,
     ) {
         let copy = copies.get(&awaited.question.partition);
-        let is_behind = copy.is_some_and(|copy| copy.is_behind());
+        let is_behind = copy.is_some_and(|copy| copy.rows().is_behind());
         let confirmation =
             Confirmation::Peer(awaited.from, PeerMessage::Pushed(awaited.question, None));
         self.confirm_at(call, confirmation, awaited.durability, is_behind);
@@ -811,7 +811,7 @@ impl Quorums {
             return Err(refused);
         }
         check_room(&self.reads)?;
-        let (asker, local) = (partition.actor(), whole_object(partition, &key)?);
+        let (asker, local) = (partition.actor(), whole_object(partition.rows(), &key)?);
         let Some(client) = (task.client)() else {
             return Ok(None);
         };

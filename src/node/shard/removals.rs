@@ -55,10 +55,12 @@ impl ReceivedRange {
         let is_gone = |one: &ReceivedPush| {
             Name::collection_of(&one.push.key).is_none()
                 || copy
+                    .rows()
                     .versions(&one.push.key)
                     .is_ok_and(|left| left.is_empty())
         };
-        copy.removed_range()
+        copy.rows()
+            .removed_range()
             .is_some_and(|range| range.until == self.deletion.range.until)
             && self.pushes.iter().all(is_gone)
     }
@@ -99,8 +101,9 @@ impl RangeRemovals {
             });
         let early = early.map(|early| &early.deletion.range);
         let mut ranges = copy
+            .rows()
             .removed_range()
-            .filter(|_| !copy.hides_removal())
+            .filter(|_| !copy.rows().hides_removal())
             .into_iter()
             .chain(early);
         ranges.any(|range| match request {
@@ -154,7 +157,7 @@ impl RangeRemovals {
     ) -> Result<Box<OwnRange>, RequestError> {
         let (partition, id) = (task.partition, quorums.next_id());
         let bytes = copy.stats().rows.saturating_mul(TIMEOUT_BYTES_PER_ROW);
-        let (deletion, needs) = if copy.is_removing() {
+        let (deletion, needs) = if copy.rows().is_removing() {
             (None, own_disk(bytes))
         } else {
             let deletion = copy.delete_range(range)?;
@@ -183,7 +186,7 @@ impl RangeRemovals {
         quorums: &mut Quorums,
         copy: &Partition,
     ) {
-        if copy.hides_removal() {
+        if copy.rows().hides_removal() {
             self.range_removed(call, quorums, copy);
         }
     }
@@ -215,7 +218,7 @@ impl RangeRemovals {
             .early
             .get_mut(&copy.id())?
             .first_mut()
-            .filter(|_| copy.is_whole())?;
+            .filter(|_| copy.rows().is_whole())?;
         let late = (first.wait).take_late(now, FETCH_AFTER, FETCH_AFTER, &|_, dots| {
             !copy.clock().covers(dots)
         });
@@ -246,7 +249,9 @@ impl RangeRemovals {
         };
         let confirmed = PeerMessage::Pushed(question, None);
         match partition.apply_range((*range.deletion).clone()) {
-            Ok(RangeApplied::Duplicate) if !partition.is_removing() => call.send(from, confirmed),
+            Ok(RangeApplied::Duplicate) if !partition.rows().is_removing() => {
+                call.send(from, confirmed)
+            }
             Ok(applied @ (RangeApplied::Removing | RangeApplied::Duplicate)) => {
                 let is_new = applied == RangeApplied::Removing;
                 if range.id != UNAWAITED {
@@ -275,7 +280,7 @@ impl RangeRemovals {
         quorums: &mut Quorums,
         copy: &Partition,
     ) {
-        let is_behind = copy.is_behind();
+        let is_behind = copy.rows().is_behind();
         for (confirmation, durability) in self.removing.remove(&copy.id()).unwrap_or_default() {
             if durability == Durability::Always || is_behind {
                 quorums.confirm_after_fsync(call, confirmation);

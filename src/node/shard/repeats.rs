@@ -152,7 +152,7 @@ impl Repeats {
     ) {
         let (id, wall_ms) = (copy.id(), call.now().wall_ms);
         let may_write =
-            |_: &_| view.group(id).is_owner && !view.is_departing && !copy.is_rebuilding();
+            |_: &_| view.group(id).is_owner && !view.is_departing && !copy.rows().is_rebuilding();
         let Some(of) = self.partitions.get(&id).filter(may_write) else {
             return;
         };
@@ -161,7 +161,7 @@ impl Repeats {
         copy.meet(&view.group(id).receivers(), false);
         for (row, writes) in all.chain(named) {
             let deleted = first_runs(view, copy, row, writes).and_then(|dots| {
-                let pushes = copy.remove_versions(row.clone(), &dots, wall_ms)?;
+                let pushes = copy.writer().remove_versions(row.clone(), &dots, wall_ms)?;
                 #[cfg(any(test, feature = "testing"))]
                 self.observed.extend(
                     (pushes.iter()).map(|push| (push.clone(), dots.clone(), copy.clock_to_be())),
@@ -219,7 +219,7 @@ fn first_runs(
     writes: &RowRepeats,
 ) -> Result<VersionVector, StoreError> {
     let mut dots = VersionVector::new();
-    for (dot, version) in copy.versions(row)?.iter() {
+    for (dot, version) in copy.rows().versions(row)?.iter() {
         // The first run has replaced the earlier value, so it may go only when the second run is here.
         let is_repeated_by =
             |write: &RepeatedWrite| may_repeat(write, version) && copy.clock().contains(write.dot);

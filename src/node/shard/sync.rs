@@ -192,7 +192,8 @@ impl ShardSync {
 
     /// Whether some peer is known to have nothing newer than this copy.
     pub(crate) fn has_exhausted(&self, partition: &Partition) -> bool {
-        (self.exhausted.get(&partition.id())).is_some_and(|known| known.hash == partition.hash())
+        (self.exhausted.get(&partition.id()))
+            .is_some_and(|known| known.hash == partition.clock().hash())
     }
 
     /// `from` has neither newer data than this copy nor a complete one. Returns whether all these
@@ -204,9 +205,9 @@ impl ShardSync {
         members: &BTreeSet<NodeId>,
     ) -> bool {
         let exhausted = self.exhausted.entry(partition.id()).or_default();
-        if exhausted.hash != partition.hash() {
+        if exhausted.hash != partition.clock().hash() {
             exhausted.members.clear();
-            exhausted.hash = partition.hash();
+            exhausted.hash = partition.clock().hash();
         }
         exhausted.members.insert(from);
         !self.has_lost_data && members.is_subset(&exhausted.members)
@@ -235,7 +236,7 @@ impl ShardSync {
         fingerprint: u32,
     ) -> bool {
         let (id, asker) = (digest.partition, digest.asker);
-        if !partition.is_arriving()
+        if !partition.rows().is_arriving()
             && digest.clock == *partition.clock()
             && fingerprint != partition.half_fingerprint()
         {
@@ -248,7 +249,7 @@ impl ShardSync {
         self.losses.add(from, id, lost);
         partition.note_opening(from, asker);
         partition.note_digest(from, &digest.clock);
-        let message = match partition.delta(digest) {
+        let message = match partition.history().delta(digest) {
             DeltaAnswer::Nothing => PeerMessage::CaughtUp {
                 partition: id,
                 asker,
@@ -257,8 +258,8 @@ impl ShardSync {
                 partition: id,
                 asker,
                 is_all: !self.has_lost_data
-                    && partition.is_rebuilding()
-                    && !partition.is_arriving()
+                    && partition.rows().is_rebuilding()
+                    && !partition.rows().is_arriving()
                     && digest.clock.dominates(partition.clock()),
             },
             DeltaAnswer::Delta(delta) => PeerMessage::Delta(delta),
@@ -325,7 +326,7 @@ impl ShardSync {
     /// (PROTOCOL 3.6), or for the rest of the one that the peer has begun to send.
     pub(crate) fn need_full(&mut self, now: Now, peer: NodeId, partition: &mut Partition) {
         let id = partition.id();
-        if partition.is_arriving() {
+        if partition.rows().is_arriving() {
             return;
         }
         if self.fetches.get(&id).is_none_or(|fetch| fetch.peer != peer) {
@@ -417,7 +418,7 @@ impl ShardSync {
         }
 
         let is_full = self.sources.len() >= SOURCES_MAX && !self.sources.contains_key(&key);
-        if is_full || partition.is_arriving() {
+        if is_full || partition.rows().is_arriving() {
             return call.note(Note::FullSyncDeferred {
                 peer: from,
                 partition: id,
@@ -425,7 +426,7 @@ impl ShardSync {
         }
         let session = self.next_session;
         self.next_session = session.wrapping_add(1);
-        let source = match partition.full_source(request, session) {
+        let source = match FullSource::of(partition.rows(), request, session) {
             Ok(source) => source,
             Err(error) => return call.storage_failed(id, &error),
         };
@@ -560,7 +561,7 @@ fn noting_end<T>(
 /// This node's digest of a partition, as a question to a peer; none while the copy here has
 /// rows that its clock does not cover yet.
 pub(crate) fn digest_of(partition: &Partition, mutual: bool) -> Option<PeerMessage> {
-    (!partition.is_arriving()).then(|| PeerMessage::Digest {
+    (!partition.rows().is_arriving()).then(|| PeerMessage::Digest {
         digest: partition.digest(),
         fingerprint: partition.half_fingerprint(),
         mutual,
@@ -582,7 +583,7 @@ fn full_question(partition: &Partition) -> PeerMessage {
 /// Marks an incomplete copy as complete, because no member has more.
 pub(crate) fn settle(call: &mut Call<'_>, here: &mut Partition) {
     let partition = here.id();
-    if here.is_rebuilding() {
+    if here.rows().is_rebuilding() {
         match here.set_rebuilding(false) {
             Ok(()) => call.note(Note::LeftOver { partition }),
             Err(error) => call.storage_failed(partition, &error),

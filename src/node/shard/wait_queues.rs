@@ -161,17 +161,17 @@ impl WaitQueues {
             queues.take_while(|((id, ..), _)| *id == copy.id())
         {
             // A client hears of an error when it asks again.
-            let elements = copy.elements(*kind, key).unwrap_or_default();
+            let elements = copy.keys().elements(*kind, key).unwrap_or_default();
             let count = match wait {
                 None if elements.rows == 0 => 0,
                 // Popped elements keep their rows until they are delivered. A client that was
                 // called for one of them could take the element of the client before it.
-                None => (copy.expiry(key, call.now().wall_ms))
-                    .and_then(|expiry| copy.count_elements(*kind, key, &expiry))
+                None => (copy.keys().expiry(key, call.now().wall_ms))
+                    .and_then(|expiry| copy.keys().count_elements(*kind, key, &expiry))
                     .unwrap_or(elements.rows),
                 Some(_) if self.idle.get(name) == Some(&elements.fingerprint) => 0,
                 Some(wait) => {
-                    let count = callable(copy, key, wait, call.now().wall_ms).unwrap_or(0);
+                    let count = callable(copy.keys(), key, wait, call.now().wall_ms).unwrap_or(0);
                     if count == 0 {
                         self.idle.insert(name.clone(), elements.fingerprint);
                     }

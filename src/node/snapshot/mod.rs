@@ -72,7 +72,7 @@ impl ChangeMark {
             own_writes: self
                 .own_writes
                 .wrapping_add(copy.clock().base(copy.actor())),
-            clock_hashes: self.clock_hashes.wrapping_add(copy.hash()),
+            clock_hashes: self.clock_hashes.wrapping_add(copy.clock().hash()),
         }
     }
 
@@ -139,13 +139,13 @@ impl NodeSnapshot {
 
     /// Whether a field of some hash has an expiry of its own.
     pub fn has_expiring_fields(&self) -> Result<bool, SnapshotError> {
-        self.any(Partition::has_expiring_fields)
+        self.any(|copy| copy.keys().has_expiring_fields())
     }
 
     /// Whether some key may be a stream.
     pub fn has_streams(&self) -> Result<bool, SnapshotError> {
         let prefix = CollectionKind::Stream.prefix(&[]);
-        self.any(|copy| Ok(!copy.row_names(&prefix, None, 1)?.is_empty()))
+        self.any(|copy| Ok(!copy.rows().row_names(&prefix, None, 1)?.is_empty()))
     }
 
     fn any(
@@ -160,7 +160,12 @@ impl NodeSnapshot {
         let system = self.copy(SYSTEM).ok_or(SnapshotError::Incomplete)?;
         let mut values = Vec::new();
         for_each_key(system, prefix, |key| {
-            values.extend(system.value_of(key, self.wall_ms)?.map(|shown| shown.value));
+            values.extend(
+                system
+                    .keys()
+                    .value_of(key, self.wall_ms)?
+                    .map(|shown| shown.value),
+            );
             Ok(())
         })?;
         Ok(values)
@@ -175,7 +180,9 @@ fn for_each_key(
 ) -> Result<(), SnapshotError> {
     let mut after: Option<Bytes> = None;
     loop {
-        let mut keys = copy.names_in(prefix, after.as_deref(), NAMES_AT_ONCE)?;
+        let mut keys = copy
+            .keys()
+            .names_in(prefix, after.as_deref(), NAMES_AT_ONCE)?;
         keys.iter().try_for_each(&mut each)?;
         if keys.len() < NAMES_AT_ONCE {
             return Ok(());

@@ -37,7 +37,7 @@ impl NodeSnapshot {
     ) -> Result<(), SnapshotError> {
         self.copies.remove(&SYSTEM);
         let has_keys =
-            |copy: &Partition, database| copy.share(self.order.namespace(database)).keys > 0;
+            |copy: &Partition, database| copy.keys().share(self.order.namespace(database)).keys > 0;
         let mut copies = Vec::from_iter(self.copies.into_values());
         for database in 0..DATABASES {
             if !copies.iter().any(|copy| has_keys(copy, database)) {
@@ -67,8 +67,8 @@ fn write_key(
     writer: &mut RdbWriter,
     sink: RdbSink<'_>,
 ) -> Result<(), SnapshotError> {
-    if let Some(shown) = copy.value_of(key, wall_ms)? {
-        let shown = whole_version(copy, &borrowed_value_row(key), shown)?;
+    if let Some(shown) = copy.keys().value_of(key, wall_ms)? {
+        let shown = whole_version(copy.rows(), &borrowed_value_row(key), shown)?;
         writer.key(
             user_key(key),
             shown.expire_at_ms,
@@ -76,7 +76,7 @@ fn write_key(
         );
         return writer.piece().map_or(Ok(()), sink);
     }
-    let expiry = copy.expiry(key, wall_ms)?;
+    let expiry = copy.keys().expiry(key, wall_ms)?;
     for kind in CollectionKind::ALL {
         let collection = FrozenCollection {
             copy,
@@ -84,7 +84,7 @@ fn write_key(
             kind,
             expiry,
         };
-        if copy.has_elements(kind, key, &expiry)? && collection.write(writer, sink)? {
+        if copy.keys().has_elements(kind, key, &expiry)? && collection.write(writer, sink)? {
             break;
         }
     }
@@ -136,7 +136,10 @@ impl FrozenCollection<'_> {
     fn read_by_hash(&self, each: ElementSink<'_>) -> Result<(), SnapshotError> {
         let (collection, mut next) = (self.kind.collection(self.key), Some(0));
         while let Some(from) = next {
-            let page = self.copy.page(&collection, from, PAGE, &self.expiry)?;
+            let page = self
+                .copy
+                .keys()
+                .page(&collection, from, PAGE, &self.expiry)?;
             for (name, shown) in page.elements {
                 each(name, shown.value, shown.expire_at_ms)?;
             }
@@ -152,9 +155,9 @@ impl FrozenCollection<'_> {
             kind,
             expiry,
         } = *self;
-        let view = copy.ordered(kind, key, &expiry)?;
+        let view = copy.keys().ordered(kind, key, &expiry)?;
         let stream = (kind == CollectionKind::Stream)
-            .then(|| StreamView::open(copy, kind, key, expiry, expiry.fields_at_ms))
+            .then(|| StreamView::open(copy.keys(), kind, key, expiry, expiry.fields_at_ms))
             .transpose()?;
         let (count, mut rank) = (view.count()?, 0);
         while rank < count {

@@ -9,8 +9,8 @@ use netdb_core::machine::Now;
 use netdb_core::object::value_row;
 use netdb_core::placement::PartitionId;
 use netdb_replication::PeerMessage;
+use netdb_store::Options;
 use netdb_store::engine::{Engine, Memory, Simulated};
-use netdb_store::{Options, Partition};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
@@ -314,6 +314,6 @@ fn a_copy_that_cannot_be_taken_in_waits_for_housekeeping() {
     pair.connect(&[ASKER, SOURCE]);
     pair.run(5, |_| true);
     let asker = pair.node(ASKER);
-    assert!(asker.copies().any(Partition::is_arriving));
+    assert!(asker.copies().any(|copy| copy.rows().is_arriving()));
     assert_eq!(asker.copies().installs().due(), None);
 }

@@ -61,13 +61,15 @@ fn push() -> Push {
         value: Bytes::from_static(b"value"),
         expire_at_ms: None,
     };
-    let push = partition.write(Bytes::from_static(b"key"), write, None, 1_000_000);
+    let push = partition
+        .writer()
+        .write(Bytes::from_static(b"key"), write, None, 1_000_000);
     push.unwrap().unwrap()
 }
 
 fn is_rebuilding(node: &Node) -> bool {
     let mut found = false;
-    node.inspect(|partition| found |= partition.is_rebuilding());
+    node.inspect(|partition| found |= partition.rows().is_rebuilding());
     found
 }
 

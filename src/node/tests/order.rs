@@ -201,7 +201,7 @@ fn the_deletion_of_a_large_key_is_no_rebalancing() {
     let node = nodes.node(0);
     assert!(
         node.copies()
-            .copy_is(PartitionId(0), |copy| copy.is_removing())
+            .copy_is(PartitionId(0), |copy| copy.rows().is_removing())
     );
     assert_eq!(node.cluster().progress(nodes.now()).to_move(), 0);
 }

@@ -213,7 +213,7 @@ impl Nodes {
             let view = node.view();
             node.inspect(|partition| {
                 let owns = view.group(partition.id()).is_owner;
-                let holds = !partition.is_rebuilding();
+                let holds = !partition.rows().is_rebuilding();
                 assert_eq!(owns, holds, "{} at {at}", partition.id());
                 assert!(owns || partition.clock().is_empty());
             });

@@ -812,7 +812,7 @@ fn an_owner_that_passes_a_read_on_names_its_own_writes() {
     nodes.store(1, "other");
     nodes.queue.clear();
     let mut writes = Vec::new();
-    (nodes.node(1)).inspect(|copy| writes.push((copy.id(), copy.of_recent_writers())));
+    (nodes.node(1)).inspect(|copy| writes.push((copy.id(), copy.history().of_recent_writers())));
     nodes.deliver_one((1, 0, PrimaryMessage::Preceding(writes).into()));
     nodes.wait_in_vain();
     is_read_elsewhere(nodes);

@@ -149,7 +149,7 @@ impl Pair {
         assert!(
             self.node(at)
                 .copies()
-                .copy_is(id, |copy| copy.is_removing())
+                .copy_is(id, |copy| copy.rows().is_removing())
         );
         (at, id.0)
     }

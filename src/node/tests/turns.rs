@@ -224,7 +224,7 @@ fn a_snapshot_has_the_decisions_before_it_and_no_later_one() {
         nodes.all_keys_are(0, &value("2"));
         for key in KEYS.map(str::as_bytes) {
             let copy = snapshot.copy(nodes.node(last).keyspace().partition_of(key));
-            let shown = copy.unwrap().value_of(key, START_MS).unwrap();
+            let shown = copy.unwrap().keys().value_of(key, START_MS).unwrap();
             assert_eq!(shown.unwrap().value, "1");
         }
     }
@@ -311,7 +311,7 @@ fn far_behind() -> Nodes {
     let mut writes = Vec::new();
     nodes
         .node(0)
-        .inspect(|copy| writes.push((copy.id(), copy.of_recent_writers())));
+        .inspect(|copy| writes.push((copy.id(), copy.history().of_recent_writers())));
     nodes.deliver_one((0, 2, PrimaryMessage::Preceding(writes).into()));
     nodes.tick(10);
     nodes.tick(990);

@@ -17,7 +17,7 @@ use netdb_core::object::is_large_row;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Frontier, View};
 use netdb_store::exchange::FullRequest;
-use netdb_store::{FullChunk, Partition, StoreError};
+use netdb_store::{FullChunk, FullSource, Partition, StoreError};
 
 use super::catch_up::CatchUp;
 use super::moment::ARRIVAL_WAIT;
@@ -72,7 +72,8 @@ impl Transfers {
             };
             if matches!(backup.source, BackupSource::Awaited) {
                 // A backup has rows and clocks, which match only in whole copies.
-                backup.source = match self.moment(call.now(), since, Partition::is_whole) {
+                backup.source = match self.moment(call.now(), since, |copy| copy.rows().is_whole())
+                {
                     Ok(None) => return Ok(TransferReply::CatchingUp(Vec::new())),
                     Ok(Some(snapshot)) => BackupSource::OneMoment(snapshot),
                     Err(_) => BackupSource::EachPartition,
@@ -139,7 +140,7 @@ impl Transfers {
 
     /// Whether this node gives a partition to backups.
     pub(crate) fn gives(&self, view: &View, id: PartitionId) -> bool {
-        view.group(id).is_owner && self.copies.copy_is(id, |copy| !copy.is_rebuilding())
+        view.group(id).is_owner && self.copies.copy_is(id, |copy| !copy.rows().is_rebuilding())
     }
 
     pub(super) fn given(&self, view: &View) -> BTreeSet<PartitionId> {
@@ -225,7 +226,7 @@ impl Transfers {
 /// The full sync that an asker without any data would get. None while the copy removes or merges rows.
 fn begin_sending(copy: &Partition) -> Result<Option<Sending>, TransferError> {
     let partition = copy.id();
-    if !copy.is_whole() {
+    if !copy.rows().is_whole() {
         return Ok(None);
     }
     let request = FullRequest {
@@ -233,7 +234,7 @@ fn begin_sending(copy: &Partition) -> Result<Option<Sending>, TransferError> {
         asker: copy.actor(),
         clock: Clock::new(),
     };
-    let source = copy.full_source(&request, 0).map_err(unreadable)?;
+    let source = FullSource::of(copy.rows(), &request, 0).map_err(unreadable)?;
     Ok(Some(Sending {
         partition,
         source,

@@ -42,7 +42,7 @@ impl Transfers {
         let mut poll = |catch_up: &mut CatchUp| {
             self.catch_up(call, catch_up);
             match catch_up.ended() {
-                Some(since) => self.moment(now, since, Partition::can_freeze),
+                Some(since) => self.moment(now, since, |copy| copy.rows().can_freeze()),
                 None => Ok(None),
             }
         };
@@ -77,7 +77,8 @@ impl Transfers {
         match NodeSnapshot::take(&self.copies, &self.inbox, now.wall_ms, is_fit) {
             Err(SnapshotError::Torn) if can_mend && waited < TORN_WAIT => Ok(None),
             Err(SnapshotError::Incomplete)
-                if waited < ARRIVAL_WAIT && !self.copies.any(Partition::is_rebuilding) =>
+                if waited < ARRIVAL_WAIT
+                    && !self.copies.any(|copy| copy.rows().is_rebuilding()) =>
             {
                 Ok(None)
             }

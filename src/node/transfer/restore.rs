@@ -11,7 +11,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Durability, Effect, Input, View};
-use netdb_store::{ApplyError, Partition, Restore};
+use netdb_store::{ApplyError, Restore};
 
 use super::sessions::Restoring;
 use super::{Step, TransferError, TransferReply, TransferRequest, Transfers};
@@ -143,7 +143,10 @@ impl Transfers {
             .ok_or(TransferError::NotBegun { what: "restore" })?;
         let id = *id;
         let mut shard = self.copies.shard_of(id).lock();
-        if shard.partition(id).is_some_and(Partition::is_arriving) {
+        if shard
+            .partition(id)
+            .is_some_and(|copy| copy.rows().is_arriving())
+        {
             return Ok(TransferReply::TakingIn);
         }
         let restored = match end.take() {

@@ -10,48 +10,35 @@ use bytes::Bytes;
 use netdb_core::clock::{Clock, DotSet};
 use netdb_core::object::{Object, Row, Versions};
 
+use super::Rows;
+use super::TakenIn;
+use super::merge::merge;
 use super::merge::{SharedContext, check_merged, conflicts};
-use super::restore::{RenamedActors, Restored};
-use super::sync::stage::{Aside, Stage};
+use super::sync::check::Checker;
+use super::sync::restored::{RenamedActors, Restored};
+use super::sync::stage::Stage;
+use super::{Advance, Applied, Partition};
+use crate::engine::Batch;
 use crate::exchange::{FullEnd, FullNext, FullRows};
 use crate::injected_fault::InjectedFault;
-use crate::partition::{Advance, Applied, Partition};
 use crate::{Refusal, StoreError};
 
-/// The most local rows with which another copy is merged in one batch. The merge reads each local
-/// row, because the other copy may have deleted it, and clients wait for that.
-const LOOKED_AT_ONCE: u64 = 2_048;
-
 impl Partition {
-    /// Where to stage another copy. Copies that are too large to be merged in one batch are staged
-    /// on disk, and so are all copies if this replica has many rows.
-    pub(crate) fn aside(&mut self) -> Aside<'_> {
-        Aside {
-            memory_max: if self.table.totals().rows > LOOKED_AT_ONCE {
-                0
-            } else {
-                self.options.stage_memory_max
-            },
-            shelves: &mut self.shelves,
-            clock: &self.clock,
-        }
-    }
-
     /// Stages a piece of a full sync, and returns which piece to ask for next. The first piece of
     /// another sync replaces a running one. A piece that was staged before is ignored.
     pub fn stage(&mut self, piece: FullRows) -> Result<FullNext, Refusal> {
-        self.check_address(
+        Checker::of(&self.rows).check_address(
             piece.partition,
             piece.to,
             &[InjectedFault::AcceptStaleFullSync],
         )?;
-        if self.is_arriving() {
+        if self.rows.is_arriving() {
             return Err(Refusal::Arriving);
         }
         for (key, row) in &piece.rows {
-            self.check_row(key, row)?;
+            Checker::of(&self.rows).check_row(key, row)?;
         }
-        self.check_live(&piece.live)?;
+        Checker::of(&self.rows).check_live(&piece.live)?;
         #[cfg(any(test, feature = "testing"))]
         self.apply_before_end(&piece.rows);
         let running = self.stage.as_ref();
@@ -59,7 +46,7 @@ impl Partition {
             self.stage = Some(Stage::of(piece.session));
         }
         let mut stage = self.stage.take().ok_or(Refusal::UnknownSession)?;
-        let taken = stage.take(piece, self.aside());
+        let taken = stage.take(piece, self.rows.aside());
         if !matches!(taken, Err(Refusal::Unkept | Refusal::CoversMismatch)) {
             self.stage = Some(stage);
         }
@@ -70,7 +57,7 @@ impl Partition {
     /// The piece that a running full sync waits for, to ask for it again if it does not come.
     pub fn staged(&self) -> Option<FullNext> {
         self.stage.as_ref().map(|stage| FullNext {
-            partition: self.id,
+            partition: self.id(),
             session: stage.session(),
             sequence: stage.next(),
         })
@@ -96,27 +83,21 @@ impl Partition {
             None if self.breaks(InjectedFault::FullSyncWithoutRows) => Stage::default(),
             None => return Ok(Applied::Refused(Refusal::UnknownSession)),
         };
-        let missing = end.clock.minus(&self.clock);
-        if self.refuses_clock(&end.clock, &missing) {
+        let missing = end.clock.minus(self.rows.clock());
+        if self.dead_actors().refuses_clock(&end.clock, &missing) {
             return Ok(Applied::Refused(Refusal::Frozen));
         }
         match stage.take_shelf() {
             // Pushes have brought all writes meanwhile, so a merge would read every row in vain.
-            Some(_) if self.is_covering(&end.clock) => Ok(Applied::Duplicate),
+            Some(_) if is_covering(&self.rows, &end.clock) => Ok(Applied::Duplicate),
             Some((shelf, live)) => {
-                self.begin_arrival(shelf, live, end.clock, RenamedActors::default())
+                self.rows
+                    .begin_arrival(shelf, live, end.clock, RenamedActors::default())
             }
             None => self
                 .take_whole(&stage, &RenamedActors::default(), &end.clock, wall_ms)
                 .map(|(applied, _)| applied),
         }
-    }
-
-    /// Whether this copy is whole, and another copy with this clock can add nothing to it.
-    fn is_covering(&self, clock: &Clock) -> bool {
-        let mut advance = Advance::new(&self.clock);
-        advance.join(clock);
-        advance.is_empty() && self.is_whole()
     }
 
     /// Merges all rows of another copy, and counts what happened to them. `clock` is its whole
@@ -129,48 +110,43 @@ impl Partition {
         wall_ms: u64,
     ) -> Result<(Applied, Restored), StoreError> {
         let mut restored = Restored::default();
-        let missing = clock.minus(&self.clock);
-        let mut advance = Advance::new(&self.clock);
+        let missing = clock.minus(self.rows.clock());
+        let mut advance = Advance::new(self.rows.clock());
         advance.join(clock);
-        let (merged, conflicts) = self.merge_stage(stage, clock, &advance)?;
+        let (merged, conflicts) = merge_stage(&self.rows, stage, clock, &advance)?;
         if let Err(refusal) = check_merged(&advance, merged.values()) {
             return Ok((Applied::Refused(refusal), restored));
         }
         let (mut rows, none) = (Vec::new(), Row::default());
         for (key, object) in merged {
-            let before = self.row(&key)?;
-            let row = self.strip(object.versions, &object.context, &advance);
+            let before = self.rows.row(&key)?;
+            let row = self.rows.strip(object.versions, &object.context, &advance);
             let (aside, after) = (stage.rows().get(&key), row.as_ref().unwrap_or(&none));
             restored.count(names, aside.unwrap_or(&none), &before, after, wall_ms);
             // During a large merge or removal, the stored row may differ from the row that reads
             // return.
-            if *after != before || self.is_arriving() {
+            if *after != before || self.rows.is_arriving() {
                 rows.push((key, row));
             }
         }
         if rows.is_empty() && advance.is_empty() {
             return Ok((Applied::Duplicate, restored));
         }
-        let batch = self.step(rows, &[], advance)?;
-        self.commit(batch)?;
-        self.raise_floor(&missing);
+        let batch = self.rows.step(rows, &[], advance)?;
+        self.commit_joined(batch, &missing)?;
         let versions = stage.rows().values().map(|row| &row.versions);
         self.learn(versions, conflicts, wall_ms);
         Ok((Applied::New, restored))
     }
 
-    /// Raises the log's floor over `dots`, whose keys are unknown: a peer that lacks them needs a
-    /// full sync.
-    pub(crate) fn raise_floor(&mut self, dots: &DotSet) {
-        for (actor, runs) in dots.actors() {
-            self.log.raise_floor(actor, runs.last().unwrap_or(0));
-        }
-    }
-
     /// Checks that the sync is complete and does not contradict itself.
     fn check_end(&mut self, end: &FullEnd) -> Result<(), Refusal> {
-        self.check_address(end.partition, end.to, &[InjectedFault::AcceptStaleFullSync])?;
-        self.check_clock(&end.clock)?;
+        Checker::of(&self.rows).check_address(
+            end.partition,
+            end.to,
+            &[InjectedFault::AcceptStaleFullSync],
+        )?;
+        Checker::of(&self.rows).check_clock(&end.clock)?;
         if self.breaks(InjectedFault::FullSyncWithoutRows) {
             return Ok(());
         }
@@ -186,33 +162,60 @@ impl Partition {
         Ok(())
     }
 
-    /// The merged rows that the sync changes, and the number of dot conflicts.
-    fn merge_stage(
-        &self,
-        stage: &Stage,
-        source: &Clock,
-        advance: &Advance<'_>,
-    ) -> Result<(BTreeMap<Bytes, Object>, u64), StoreError> {
-        let base = source.base_vector();
-        let shared = SharedContext::new(&base, advance);
-        let gone = |dot| source.contains(dot) && !stage.live().contains(dot);
-        let mut touched = BTreeMap::new();
-        let mut broken = 0;
-        for (key, row) in stage.rows() {
-            let local = self.row(key)?;
-            let remote = shared.object(row, &local.versions);
-            broken += conflicts(&local.versions, &row.versions);
-            let object = self.merge(&local, &remote);
-            touched.insert(key.clone(), object);
-        }
-        self.table.scan(&self.clock, |key, row| {
-            if !touched.contains_key(&key) && row.versions.dots().any(gone) {
-                touched.insert(key, row.filled(&Versions::new(), |_| 0));
-            }
-        })?;
-        for object in touched.values_mut() {
-            object.versions.retain(|dot, _| !gone(dot));
-        }
-        Ok((touched, broken))
+    /// Does the next step of a large change: merges staged rows, or removes rows that are no longer needed.
+    ///
+    /// # Errors
+    /// The engine failed. The next incarnation continues.
+    pub fn take_in(&mut self, wall_ms: u64) -> Result<TakenIn, StoreError> {
+        let Some((batch, arrival)) = self.rows.end_arrival()? else {
+            return self.rows.take_in(&mut self.hlc, wall_ms);
+        };
+        self.commit_joined(batch, &arrival.clock().minus(self.rows.clock()))?;
+        Ok(TakenIn::All(arrival.restored()))
     }
+
+    /// Commits a batch that joins the clock of another copy. The keys of the `missing` dots that this
+    /// adds are unknown, so the log cannot have them.
+    fn commit_joined(&mut self, batch: Batch, missing: &DotSet) -> Result<(), StoreError> {
+        self.closings.commit(&mut self.rows, &mut self.log, batch)?;
+        self.log.raise_floor_over(missing);
+        Ok(())
+    }
+}
+
+/// Whether this copy is whole, and another copy with this clock can add nothing to it.
+fn is_covering(rows: &Rows, clock: &Clock) -> bool {
+    let mut advance = Advance::new(rows.clock());
+    advance.join(clock);
+    advance.is_empty() && rows.is_whole()
+}
+
+/// The merged rows that the sync changes, and the number of dot conflicts.
+fn merge_stage(
+    rows: &Rows,
+    stage: &Stage,
+    source: &Clock,
+    advance: &Advance<'_>,
+) -> Result<(BTreeMap<Bytes, Object>, u64), StoreError> {
+    let base = source.base_vector();
+    let shared = SharedContext::new(&base, advance);
+    let gone = |dot| source.contains(dot) && !stage.live().contains(dot);
+    let mut touched = BTreeMap::new();
+    let mut broken = 0;
+    for (key, row) in stage.rows() {
+        let local = rows.row(key)?;
+        let remote = shared.object(row, &local.versions);
+        broken += conflicts(&local.versions, &row.versions);
+        let object = merge(rows, &local, &remote);
+        touched.insert(key.clone(), object);
+    }
+    rows.table().scan(rows.clock(), |key, row| {
+        if !touched.contains_key(&key) && row.versions.dots().any(gone) {
+            touched.insert(key, row.filled(&Versions::new(), |_| 0));
+        }
+    })?;
+    for object in touched.values_mut() {
+        object.versions.retain(|dot, _| !gone(dot));
+    }
+    Ok((touched, broken))
 }

@@ -10,13 +10,24 @@ use bytes::Bytes;
 use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::object::{Object, Row, SIBLINGS_MERGED_MAX, Version, Versions};
 
+use super::Rows;
+use super::sync::check::Checker;
 use super::table::ROW_MERGED_BYTES_MAX;
-use crate::exchange::Delta;
+use super::{Advance, Applied, ApplyError, Partition};
+use crate::exchange::{Delta, Digest};
 use crate::injected_fault::InjectedFault;
-use crate::partition::{Advance, Applied, ApplyError, Partition};
 use crate::{Refusal, StoreError};
 
 impl Partition {
+    /// Asks a peer for everything that this replica lacks.
+    pub fn digest(&self) -> Digest {
+        Digest {
+            partition: self.id(),
+            asker: self.actor(),
+            clock: self.rows.clock().clone(),
+        }
+    }
+
     /// Applies the reply to a digest of this incarnation (R17).
     ///
     /// Exactly the covers and the dots of the rows enter the clock (R5), all in one batch
@@ -26,16 +37,18 @@ impl Partition {
     /// If a dot of a key is refused (3.9), the whole key is left out (R6). The void dots are then
     /// left out too, because they come after all keys (R18).
     pub fn apply_delta(&mut self, mut delta: Delta, wall_ms: u64) -> Result<Applied, StoreError> {
-        if self.is_clearing {
+        if self.rows.is_clearing() {
             return Ok(Applied::Refused(Refusal::Arriving));
         }
-        let mut covered = match self.check_delta(&delta) {
+        let mut covered = match Checker::of(&self.rows).check_delta(&delta) {
             Ok(covered) => covered,
             Err(ApplyError::Refused(refusal)) => return Ok(Applied::Refused(refusal)),
             Err(ApplyError::Store(error)) => return Err(error),
         };
         // The keys that a refused dot has written.
-        let refused = covered.iter().filter(|(dot, _)| self.refuses(**dot));
+        let refused = covered
+            .iter()
+            .filter(|(dot, _)| self.dead_actors().refuses(**dot));
         let refused: BTreeSet<Bytes> = refused.filter_map(|(_, key)| key.clone()).collect();
         if !refused.is_empty() {
             covered.retain(|_, key| key.as_ref().is_some_and(|key| !refused.contains(key)));
@@ -44,7 +57,7 @@ impl Partition {
                 return Ok(Applied::Refused(Refusal::Frozen));
             }
         }
-        let mut advance = Advance::new(&self.clock);
+        let mut advance = Advance::new(self.rows.clock());
         let logged = new_dots(&mut advance, covered);
         if logged.is_empty() {
             // The clock has all dots, and equal clocks have equal rows: nothing to merge.
@@ -52,28 +65,28 @@ impl Partition {
         }
         let shared = SharedContext::new(&delta.base, &advance);
         let mut merged = Vec::with_capacity(delta.rows.len());
-        let mut included = self.included_before(&logged)?;
+        let mut included = included_before(&self.rows, &logged)?;
         let mut conflicts = 0;
         for (key, row) in &delta.rows {
-            let local = self.row(key)?;
+            let local = self.rows.row(key)?;
             let remote = shared.object(row, &local.versions);
             conflicts += super::merge::conflicts(&local.versions, &row.versions);
-            let object = self.merge(&local, &remote);
+            let object = merge(&self.rows, &local, &remote);
             included.extend(replaced(&local.versions, &object.versions));
             merged.push((key.clone(), object));
         }
         if let Err(refusal) = check_merged(&advance, merged.iter().map(|(_, object)| object)) {
             return Ok(Applied::Refused(refusal));
         }
-        let stripped = |object: Object| self.strip(object.versions, &object.context, &advance);
+        let stripped = |object: Object| self.rows.strip(object.versions, &object.context, &advance);
         let rows = merged
             .into_iter()
             .map(|(key, object)| (key, stripped(object)))
             .collect();
-        let batch = self.step(rows, &[], advance)?;
-        self.commit(batch)?;
+        let batch = self.rows.step(rows, &[], advance)?;
+        self.rows.commit(batch)?;
         let fetched = Vec::from_iter(logged.iter().map(|(dot, _)| *dot));
-        self.log_dots(logged);
+        self.log.insert_all(&self.rows, logged);
         self.log.include(included);
         for dot in fetched {
             self.log.set_awaits_push(dot, true);
@@ -81,46 +94,6 @@ impl Partition {
         let versions = delta.rows.iter().map(|(_, row)| &row.versions);
         self.learn(versions, conflicts, wall_ms);
         Ok(Applied::New)
-    }
-
-    /// The join of a remote state and a local row, filled with the clock as it is *before* the
-    /// message (R8). Versions that lose to a later write are kept (R15).
-    pub(crate) fn merge(&self, local: &Row, remote: &Object) -> Object {
-        let merged = self.fill_for(local, &remote.versions).merge(remote);
-        #[cfg(any(test, feature = "testing"))]
-        let merged = self.merged_wrongly(local, merged);
-        merged
-    }
-
-    /// The new dots that the contexts of their keys contain already: a later write has brought
-    /// their effect. None while another copy is merged in, which may have brought the dots
-    /// themselves.
-    fn included_before(&self, news: &[(Dot, Option<Bytes>)]) -> Result<Vec<Dot>, StoreError> {
-        let mut included = Vec::new();
-        if self.is_arriving() {
-            return Ok(included);
-        }
-        for (dot, key) in news {
-            if let Some(key) = key
-                && self.row_includes(key, *dot)?
-            {
-                included.push(*dot);
-            }
-        }
-        Ok(included)
-    }
-
-    /// A stored row with the part of its context (PROTOCOL 1.1, fill) that decides about `against`:
-    /// the bases (R14, not the maxima: N20) of the actors named there. The rest is at or below a
-    /// base, and would be stripped again.
-    fn fill_for(&self, row: &Row, against: &Versions) -> Object {
-        row.filled(against, |actor| {
-            if self.breaks(InjectedFault::FillUpToMaximum) {
-                self.clock.top(actor)
-            } else {
-                self.base_of(actor)
-            }
-        })
     }
 
     /// Advances the local clock to the timestamps of merged versions, and counts dot conflicts.
@@ -136,6 +109,51 @@ impl Partition {
         }
         self.dot_conflicts += conflicts;
     }
+
+    /// Half of the [fingerprint](Rows::fingerprint), which travels with a digest: enough to notice a difference.
+    pub fn half_fingerprint(&self) -> u32 {
+        self.rows.fingerprint() as u32
+    }
+}
+
+/// The join of a remote state and a local row, filled with the clock as it is *before* the
+/// message (R8). Versions that lose to a later write are kept (R15).
+pub(super) fn merge(rows: &Rows, local: &Row, remote: &Object) -> Object {
+    let merged = fill_for(rows, local, &remote.versions).merge(remote);
+    #[cfg(any(test, feature = "testing"))]
+    let merged = rows.merged_wrongly(local, merged);
+    merged
+}
+
+/// The new dots that the contexts of their keys contain already: a later write has brought
+/// their effect. None while another copy is merged in, which may have brought the dots
+/// themselves.
+fn included_before(rows: &Rows, news: &[(Dot, Option<Bytes>)]) -> Result<Vec<Dot>, StoreError> {
+    let mut included = Vec::new();
+    if rows.is_arriving() {
+        return Ok(included);
+    }
+    for (dot, key) in news {
+        if let Some(key) = key
+            && rows.row_includes(key, *dot)?
+        {
+            included.push(*dot);
+        }
+    }
+    Ok(included)
+}
+
+/// A stored row with the part of its context (PROTOCOL 1.1, fill) that decides about `against`:
+/// the bases (R14, not the maxima: N20) of the actors named there. The rest is at or below a
+/// base, and would be stripped again.
+fn fill_for(rows: &Rows, row: &Row, against: &Versions) -> Object {
+    row.filled(against, |actor| {
+        if rows.breaks(InjectedFault::FillUpToMaximum) {
+            rows.clock().top(actor)
+        } else {
+            rows.base_of(actor)
+        }
+    })
 }
 
 /// Adds dots to the next clock. Returns the new ones, each with the key under which it is logged,

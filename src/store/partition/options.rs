@@ -8,6 +8,10 @@ use netdb_core::placement::Keyspace;
 use crate::budget::LogBudget;
 use crate::injected_fault::InjectedFault;
 
+/// The most keys that one call of [`Expirer::expire`](super::Expirer::expire) touches, so that many expiries at once do
+/// not block the partition for long.
+pub const EXPIRE_KEYS_MAX: usize = 1024;
+
 /// Limits and settings of one partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
@@ -74,5 +78,10 @@ impl Options {
     #[cfg(not(any(test, feature = "testing")))]
     pub(crate) const fn broken(&self) -> Option<InjectedFault> {
         None
+    }
+
+    /// Whether deleting this many rows as a range is better than one by one.
+    pub fn is_worth_a_range(&self, rows: u64) -> bool {
+        rows >= self.range_rows_min
     }
 }

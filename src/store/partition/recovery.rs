@@ -16,32 +16,19 @@ use netdb_core::clock::{ActorId, Clock, Entry};
 
 use super::Partition;
 use crate::StoreError;
-use crate::engine::{Batch, Engine, Unfinished};
+use crate::engine::{Batch, Engine};
 use crate::exchange::Cover;
 
-/// About how many bytes of memory it takes to remove a row and its index entries.
-const ROW_BYTES: u64 = 256;
-
 impl Partition {
-    /// Whether this copy is incomplete: a key that is missing here may exist elsewhere.
-    pub fn is_rebuilding(&self) -> bool {
-        self.recovery.is_rebuilding()
-    }
-
     /// Treats this copy as incomplete until a peer says otherwise, because the node remembers no
     /// cluster. Writes nothing to disk.
     pub fn presume_rebuilding(&mut self) {
-        self.recovery.presume_rebuilding();
-    }
-
-    /// Whether this copy is complete and its rows match its clock.
-    pub fn is_whole(&self) -> bool {
-        !self.is_rebuilding() && !self.is_arriving()
+        self.rows.recovery_mut().presume_rebuilding();
     }
 
     /// Whether the durable mark for rebuilding has this value.
     pub fn is_marked(&self, rebuilding: bool) -> bool {
-        self.recovery.is_marked() == rebuilding
+        self.rows.recovery().is_marked() == rebuilding
     }
 
     /// Marks this copy as incomplete, or as complete.
@@ -49,13 +36,13 @@ impl Partition {
     /// # Errors
     /// The engine failed; the mark is unchanged.
     pub fn set_rebuilding(&mut self, rebuilding: bool) -> Result<(), StoreError> {
-        self.recovery.end_presumption();
+        self.rows.recovery_mut().end_presumption();
         if self.is_marked(rebuilding) {
             return Ok(());
         }
-        self.commit(Batch {
+        self.rows.commit(Batch {
             rebuilding: Some(rebuilding),
-            ..self.unchanged()
+            ..self.rows.unchanged()
         })
     }
 
@@ -65,7 +52,7 @@ impl Partition {
     /// # Errors
     /// The engine failed; this replica still waits.
     pub fn rebuilt(&mut self) -> Result<bool, StoreError> {
-        let waited = self.is_rebuilding();
+        let waited = self.rows.is_rebuilding();
         self.set_rebuilding(false)?;
         Ok(waited)
     }
@@ -74,18 +61,21 @@ impl Partition {
     /// lacks. Returns how many are new. Does nothing while rebuilding: the copy is known to be
     /// incomplete then, and a dropped copy is no loss.
     pub fn note_lost(&mut self, theirs: &Clock) -> u64 {
-        if self.is_arriving() || !self.recovery.may_have_lost() {
+        if self.rows.is_arriving() || !self.rows.recovery().may_have_lost() {
             return 0;
         }
-        let before = self.writes_lost();
-        for (actor, entry) in theirs.entries_unlike(&self.clock) {
-            if !self.is_earlier(actor) || self.clock.is_closed(actor) || entry.is_closed() {
+        let before = self.rows.recovery().writes_lost();
+        for (actor, entry) in Vec::from_iter(theirs.entries_unlike(self.rows.clock())) {
+            if !self.rows.is_earlier(actor)
+                || self.rows.clock().is_closed(actor)
+                || entry.is_closed()
+            {
                 continue;
             }
-            let own = self.clock.entry(actor).unwrap_or_default();
-            self.recovery.note_lost(actor, &entry, &own);
+            let own = self.rows.clock().entry(actor).unwrap_or_default();
+            self.rows.recovery_mut().note_lost(actor, &entry, &own);
         }
-        self.writes_lost().saturating_sub(before)
+        self.rows.recovery().writes_lost().saturating_sub(before)
     }
 
     /// Notes lost writes like [`note_lost`](Self::note_lost), among the dots of a delta before it
@@ -93,7 +83,11 @@ impl Partition {
     pub fn note_lost_in(&mut self, covers: &[Cover]) -> u64 {
         let mut theirs = Clock::new();
         for cover in covers.iter().filter(|cover| cover.key.is_some()) {
-            for (actor, runs) in cover.dots.actors().filter(|(a, _)| self.is_earlier(*a)) {
+            for (actor, runs) in cover
+                .dots
+                .actors()
+                .filter(|(a, _)| self.rows.is_earlier(*a))
+            {
                 theirs.join_entry(actor, &Entry::of_runs(runs));
             }
         }
@@ -105,31 +99,17 @@ impl Partition {
         self.closings.has_peers()
     }
 
-    /// How many writes this replica had once and later lacked while others had them.
-    pub fn writes_lost(&self) -> u64 {
-        self.recovery.writes_lost()
-    }
-
-    /// Refuses reads while a missing key does not prove that the key is absent.
-    pub(crate) fn check_readable(&self) -> Result<(), StoreError> {
-        if self.is_rebuilding() {
-            Err(StoreError::Rebuilding(self.id))
-        } else {
-            Ok(())
-        }
-    }
-
-    pub(crate) fn is_earlier(&self, actor: ActorId) -> bool {
-        actor.node == self.actor.node && actor != self.actor
-    }
     /// Opens the same partition again with the data of `engine`, a later incarnation: see
     /// [`open`](Self::open). State that is not part of the data is carried over.
     pub fn reopened(&self, actor: ActorId, engine: Arc<dyn Engine>) -> Result<Self, StoreError> {
-        let fresh = Self::open(self.id, actor, engine, self.options)?;
-        let mut fresh = fresh.telling(self.committer.changes().clone());
+        let fresh = Self::open(self.id(), actor, engine, *self.rows.options())?;
+        let mut fresh = fresh.telling(self.rows.committer().changes().clone());
         fresh.hlc = self.hlc.clone();
         fresh.dot_conflicts = self.dot_conflicts;
-        fresh.recovery.keep_presumption_of(&self.recovery);
+        fresh
+            .rows
+            .recovery_mut()
+            .keep_presumption_of(self.rows.recovery());
         Ok(fresh)
     }
 
@@ -149,26 +129,11 @@ impl Partition {
     /// error the engine failed, and only opening the partition again shows whether the copy still
     /// exists.
     pub fn dropped(&mut self, actor: ActorId) -> Result<Self, StoreError> {
-        self.committer.check(self.id)?;
-        if actor == self.actor || self.clock.entry(actor).is_some() {
+        self.rows.committer().check(self.id())?;
+        if actor == self.actor() || self.rows.clock().entry(actor).is_some() {
             return Err(StoreError::ActorReused(actor));
         }
-        let totals = self.table.totals();
-        let bytes = totals
-            .bytes
-            .saturating_add(totals.rows.saturating_mul(ROW_BYTES));
-        let is_much = bytes > self.options.stage_memory_max as u64;
-        let batch = Batch {
-            partition: self.id,
-            clear: !is_much,
-            clear_clock: is_much,
-            rebuilding: Some(true),
-            unfinished: is_much.then_some(Unfinished::Clearing),
-            ..Batch::default()
-        };
-        self.committer.poison();
-        self.engine.commit(&batch)?;
-        self.recovery.install(&batch);
-        self.reopened(actor, self.engine.clone())
+        self.rows.clear()?;
+        self.reopened(actor, self.rows.engine().clone())
     }
 }

@@ -50,7 +50,7 @@ pub struct PartitionStats {
 impl Partition {
     /// The partition's statistics. The cost grows with the actors, not with the keys.
     pub fn stats(&self) -> PartitionStats {
-        let totals = self.table.totals();
+        let totals = self.rows.table().totals();
         let shared = totals.siblings.iter().next_back().map(|(count, _)| count);
         let count = |sum: u64| usize::try_from(sum).unwrap_or(usize::MAX);
         PartitionStats {
@@ -62,18 +62,18 @@ impl Partition {
             siblings_max: count(shared.unwrap_or(u64::from(totals.keys > 0))),
             dots_live: count(totals.dots_live),
             ending: count(totals.ending),
-            actors: self.clock.len(),
-            settled: self.clock.len() - self.clock.unsettled(),
-            holes: self.clock.runs(),
+            actors: self.rows.clock().len(),
+            settled: self.rows.clock().len() - self.rows.clock().unsettled(),
+            holes: self.rows.clock().runs(),
             frozen: self.closings.frozen().len(),
-            closed: self.clock.closed(),
+            closed: self.rows.clock().closed(),
             bytes: count(totals.bytes),
             oversized: count(totals.oversized),
             dot_conflicts: self.dot_conflicts,
-            cached_bytes: self.table.cached_bytes(),
-            unread: self.table.unread(),
-            rebuilding: self.is_rebuilding(),
-            writes_lost: self.writes_lost(),
+            cached_bytes: self.rows.table().cached_bytes(),
+            unread: self.rows.table().unread(),
+            rebuilding: self.rows.is_rebuilding(),
+            writes_lost: self.rows.recovery().writes_lost(),
         }
     }
 }

@@ -330,7 +330,7 @@ fn check_reads(fjall: &Arc<Fjall>, truth: &Truth, incarnation: u64, story: &str)
     let mut unread = 0;
     for (key, value) in truth {
         let id = KEYSPACE.partition_of(key.as_bytes());
-        match partitions[usize::from(id.0)].read(key.as_bytes(), 1) {
+        match partitions[usize::from(id.0)].rows().read(key.as_bytes(), 1) {
             Ok(version) => {
                 let found = version.map(|version| version.value);
                 let value = value.clone().map(Bytes::from);

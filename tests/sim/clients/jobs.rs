@@ -426,7 +426,8 @@ impl World {
     pub fn no_claim_is_left(&self) -> Result<(), String> {
         let mut claims = Vec::new();
         for (_, process) in self.running().filter(|_| self.plan.profile.jobs > 0) {
-            process.inspect(|copy| claims.extend(copy.claims(u64::MAX, 1).unwrap_or_default()));
+            process
+                .inspect(|copy| claims.extend(copy.keys().claims(u64::MAX, 1).unwrap_or_default()));
         }
         claims
             .first()

@@ -156,7 +156,7 @@ impl World {
                     known: self.ghost.knowledge(&clock, key),
                     live: object_of(partition, &bytes).len(),
                     removed: self.removed_at(partition, &clock, key),
-                    is_removing: partition.is_removing(),
+                    is_removing: partition.rows().is_removing(),
                     own: Dot {
                         actor,
                         n: clock.base(actor),

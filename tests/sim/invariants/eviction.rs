@@ -8,7 +8,9 @@ use crate::world::World;
 pub fn data_is_within_its_limit(world: &World, bytes_max: u64) -> Verdict {
     for (node, process) in world.running() {
         let mut bytes = 0;
-        process.data.inspect(|copy| bytes += copy.weights().sum());
+        process
+            .data
+            .inspect(|copy| bytes += copy.keys().weights().sum());
         if bytes > bytes_max {
             return Err(format!("{} holds {bytes} bytes", node.id));
         }

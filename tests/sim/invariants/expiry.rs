@@ -22,8 +22,8 @@ pub fn values_expire_in_time(world: &World) -> Verdict {
                 continue;
             };
             process.inspect(|partition| {
-                if partition.id() == id && !partition.is_rebuilding() {
-                    let value = partition.read(&lease.key, wall_ms);
+                if partition.id() == id && !partition.rows().is_rebuilding() {
+                    let value = partition.rows().read(&lease.key, wall_ms);
                     is_there = Some(value.expect("a readable disk").is_some());
                 }
             });

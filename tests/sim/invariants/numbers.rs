@@ -34,8 +34,8 @@ fn shown(world: &World, key: u8) -> Result<Value, String> {
     for (node, process) in world.running() {
         let mut here = None;
         process.inspect(|partition| {
-            if partition.id() == id && !partition.is_rebuilding() {
-                let object = partition.object(&bytes).expect("a readable disk");
+            if partition.id() == id && !partition.rows().is_rebuilding() {
+                let object = partition.rows().object(&bytes).expect("a readable disk");
                 let current = object.versions.current_at(0);
                 let text = current.map_or(String::from("0"), |current| {
                     String::from_utf8_lossy(&current.version().value).into_owned()

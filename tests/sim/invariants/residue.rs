@@ -26,14 +26,14 @@ pub fn nothing_is_left_over(world: &World) -> Verdict {
         }
         if residual_rows > 0 {
             let mut actors = Vec::new();
-            process.inspect(|partition| actors.extend(partition.actors_to_close()));
+            process.inspect(|partition| actors.extend(partition.dead_actors().actors_to_close()));
             return Err(format!(
                 "{} still has contexts of {actors:?}: {stats:?}",
                 node.id
             ));
         }
         let mut arrives = false;
-        process.inspect(|partition| arrives |= partition.has_arrivals());
+        process.inspect(|partition| arrives |= partition.rows().has_arrivals());
         if arrives {
             return Err(format!("{} still takes something in", node.id));
         }

@@ -260,7 +260,9 @@ impl World {
         };
         let copies = &mut self.copies;
         process.inspect(|partition| {
-            if copies.get(&partition.id()).map(|clock| clock.hash()) != Some(partition.hash()) {
+            if copies.get(&partition.id()).map(|clock| clock.hash())
+                != Some(partition.clock().hash())
+            {
                 copies.insert(partition.id(), partition.clock().clone());
             }
         });

@@ -169,7 +169,7 @@ impl World {
             self.met.insert("crash in the middle of a full sync");
         }
         let mut arriving = false;
-        process.inspect(|p| arriving |= p.is_arriving());
+        process.inspect(|p| arriving |= p.rows().is_arriving());
         if arriving {
             self.met.insert("crash while a large copy was taken in");
         }

@@ -748,7 +748,7 @@ impl World {
         let mut has_changed = false;
         process.inspect(|copy| {
             let before = self.copies.get(&copy.id()).map(Clock::hash);
-            has_changed |= copy.is_arriving() || before != Some(copy.hash());
+            has_changed |= copy.rows().is_arriving() || before != Some(copy.clock().hash());
         });
         self.note_decisions(index);
         if has_changed {

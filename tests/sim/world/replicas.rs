@@ -60,7 +60,7 @@ impl World {
                     .collect();
                 let replica = Replica {
                     opening: partition.actor(),
-                    is_whole: !partition.is_rebuilding(),
+                    is_whole: !partition.rows().is_rebuilding(),
                     clock: partition.clock_to_be(),
                     objects,
                 };
@@ -98,7 +98,7 @@ impl World {
 
 /// The versions of a row in a copy, also in an incomplete copy that does not answer clients.
 pub fn object_of(partition: &Partition, row: &[u8]) -> BTreeMap<Dot, Value> {
-    values(&partition.versions(row).expect("a readable disk"))
+    values(&partition.rows().versions(row).expect("a readable disk"))
 }
 
 /// The values that were put. Additions to numbers are left out.

@@ -125,7 +125,10 @@ fn deleting_everything_leaves_nothing<D: Disk>(
     let mut replicas = open_all(&disks);
     for at in 0..20 {
         for replica in &mut replicas {
-            replica.write(key(at), put("v"), None, NOON_MS).unwrap();
+            replica
+                .writer()
+                .write(key(at), put("v"), None, NOON_MS)
+                .unwrap();
         }
     }
     rounds(&mut replicas, 2);
@@ -134,8 +137,11 @@ fn deleting_everything_leaves_nothing<D: Disk>(
     let mut replicas = open_all(&disks);
     // The first opens a hole: this write is lost, the one after it arrives.
     let [a, b] = &mut replicas;
-    a.write(key(0), put("lost"), None, NOON_MS).unwrap();
+    a.writer()
+        .write(key(0), put("lost"), None, NOON_MS)
+        .unwrap();
     let arrives = a
+        .writer()
         .write(key(1), put("kept"), None, NOON_MS)
         .unwrap()
         .unwrap();
@@ -146,7 +152,9 @@ fn deleting_everything_leaves_nothing<D: Disk>(
     let mut replicas = open_all(&disks);
     rounds(&mut replicas, 2);
     for at in 0..20 {
-        let deleted = replicas[1].write(key(at), Write::Delete, None, NOON_MS);
+        let deleted = replicas[1]
+            .writer()
+            .write(key(at), Write::Delete, None, NOON_MS);
         assert!(deleted.unwrap().is_some());
     }
     rounds(&mut replicas, 8);
@@ -197,13 +205,16 @@ fn rounds(replicas: &mut [Partition; 2], count: usize) {
             }
         }
         for (from, to) in [(0, 1), (1, 0)] {
-            let (digest, closing) = (replicas[to].digest(), replicas[to].closing_answer());
+            let (digest, closing) = (
+                replicas[to].digest(),
+                replicas[to].dead_actors().closing_answer(),
+            );
             let node = NodeId(to as u64 + 1);
             let source = &mut replicas[from];
             source.note_opening(node, digest.asker);
             source.note_digest(node, &digest.clock);
             source.note_closing(node, closing).unwrap();
-            match replicas[from].delta(&digest) {
+            match replicas[from].history().delta(&digest) {
                 DeltaAnswer::Nothing | DeltaAnswer::Unsure => {}
                 DeltaAnswer::Delta(delta) => {
                     let _ = replicas[to].apply_delta(delta, NOON_MS).unwrap();
@@ -224,7 +235,7 @@ fn pull_full(replicas: &mut [Partition; 2], from: usize, to: usize) {
         asker: replicas[to].actor(),
         clock: replicas[to].clock().clone(),
     };
-    let mut source = replicas[from].full_source(&request, session()).unwrap();
+    let mut source = FullSource::of(replicas[from].rows(), &request, session()).unwrap();
     for sequence in 0.. {
         match source.chunk(sequence).unwrap().unwrap() {
             FullChunk::Rows(rows) => drop(replicas[to].stage(rows).unwrap()),

@@ -44,7 +44,10 @@ fn fill(partition: &mut Partition) {
             value: value(n, round),
             expire_at_ms: (n % 7 == 0).then_some(NOON_MS + 1 + u64::from(n)),
         };
-        partition.write(key(n), put(0), None, NOON_MS).unwrap();
+        partition
+            .writer()
+            .write(key(n), put(0), None, NOON_MS)
+            .unwrap();
         let again = match n % 5 {
             0 => Some((Write::Delete, None)),
             1 => Some((put(1), None)),
@@ -52,7 +55,10 @@ fn fill(partition: &mut Partition) {
             _ => None,
         };
         if let Some((write, context)) = again {
-            partition.write(key(n), write, context, NOON_MS).unwrap();
+            partition
+                .writer()
+                .write(key(n), write, context, NOON_MS)
+                .unwrap();
         }
     }
 }
@@ -64,33 +70,41 @@ fn a_restart_finds_the_sums_and_indexes_of_all_rows() {
     let (engine, mut partition) = open_at(dir.path(), 1);
     fill(&mut partition);
     engine.fsync().unwrap();
-    let before = partition.unchanged().summary;
-    let listed = partition.keys_from(0, usize::MAX).unwrap();
-    let named = partition.names(b"key 1", None, usize::MAX).unwrap();
+    let before = partition.rows().unchanged().summary;
+    let listed = partition.keys().keys_from(0, usize::MAX).unwrap();
+    let named = partition.keys().names(b"key 1", None, usize::MAX).unwrap();
     assert_eq!(before.totals.keys, u64::from(ROWS - ROWS / 5));
     assert_eq!(before.totals.siblings.get(2), u64::from(ROWS / 5));
     assert_eq!(partition.stats().cached_bytes, 0);
     drop((engine, partition));
     for opening in 2..4 {
         let (engine, partition) = open_at(dir.path(), opening);
-        assert_eq!(partition.unchanged().summary, before);
+        assert_eq!(partition.rows().unchanged().summary, before);
         let verified = verify(engine.reader(), PartitionId(0), options().keyspace);
         assert_eq!(verified.unwrap(), before.totals);
         let snapshot = engine.snapshot(PartitionId(0)).unwrap();
         let verified = verify(&*snapshot, PartitionId(0), options().keyspace);
         assert_eq!(verified.unwrap(), before.totals);
-        assert_eq!(partition.keys_from(0, usize::MAX).unwrap(), listed);
-        assert_eq!(partition.names(b"key 1", None, usize::MAX).unwrap(), named);
+        assert_eq!(partition.keys().keys_from(0, usize::MAX).unwrap(), listed);
+        assert_eq!(
+            partition.keys().names(b"key 1", None, usize::MAX).unwrap(),
+            named
+        );
         assert!(named.is_sorted() && listed.is_sorted());
         for n in (0..ROWS).step_by(97) {
-            let found = partition.object(&key(n)).unwrap();
+            let found = partition.rows().object(&key(n)).unwrap();
             let count = [0, 1, 2, 1, 1][n as usize % 5];
             assert_eq!(found.versions.len(), count, "key {n}");
         }
     }
     let (engine, mut partition) = open_at(dir.path(), 4);
-    while partition.expire(u64::MAX, &mut Vec::new()).unwrap() > 0 {}
-    let after = partition.unchanged().summary;
+    while partition
+        .expirer()
+        .expire(u64::MAX, &mut Vec::new())
+        .unwrap()
+        > 0
+    {}
+    let after = partition.rows().unchanged().summary;
     assert_eq!(after.totals.ending, 0);
     assert!(after.totals.keys < before.totals.keys);
     let verified = verify(engine.reader(), PartitionId(0), options().keyspace);
@@ -108,7 +122,10 @@ fn a_damaged_disk_loses_no_row_silently() {
             value: value(n, 0),
             expire_at_ms: None,
         };
-        partition.write(key(n), put, None, NOON_MS).unwrap();
+        partition
+            .writer()
+            .write(key(n), put, None, NOON_MS)
+            .unwrap();
     }
     engine.fsync().unwrap();
     drop((engine, partition));
@@ -119,14 +136,14 @@ fn a_damaged_disk_loses_no_row_silently() {
     let (engine, mut partition) = open_at(dir.path(), 3);
     let mut unread = 0;
     for n in 0..ROWS {
-        match partition.object(&key(n)) {
+        match partition.rows().object(&key(n)) {
             Ok(object) => {
                 let (_, version) = object.versions.iter().next().expect("it was written");
                 assert_eq!(version.value, value(n, 0));
             }
             Err(error) => {
                 assert!(matches!(error, StoreError::Unreadable { .. }), "{error}");
-                let written = partition.write(key(n), put("x"), None, NOON_MS);
+                let written = partition.writer().write(key(n), put("x"), None, NOON_MS);
                 assert!(written.is_err(), "a write that needs the row");
                 unread += 1;
             }
@@ -183,7 +200,10 @@ fn what_many_starts_have_left_is_packed() {
         let is_scattered = load(&engine).is_scattered;
         partition.pack().unwrap();
         let put = put("value");
-        partition.write(key(opening), put, None, NOON_MS).unwrap();
+        partition
+            .writer()
+            .write(key(opening), put, None, NOON_MS)
+            .unwrap();
         is_scattered
     };
     assert!(!(1..=65).any(&start));
@@ -220,5 +240,8 @@ fn what_many_starts_have_left_is_packed() {
     assert_eq!(partition.clock().len(), 100);
     assert_eq!(partition.stats().keys, 100);
     let verified = verify(engine.reader(), PartitionId(0), options().keyspace);
-    assert_eq!(verified.unwrap(), partition.unchanged().summary.totals);
+    assert_eq!(
+        verified.unwrap(),
+        partition.rows().unchanged().summary.totals
+    );
 }

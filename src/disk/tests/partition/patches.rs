@@ -25,7 +25,7 @@ fn score(partition: &mut Partition, member: u32, score: Option<u32>) {
         value: Score::new(score.into()).unwrap().to_value(),
         expire_at_ms: None,
     });
-    partition.write(row, write, None, NOON_MS).unwrap();
+    partition.writer().write(row, write, None, NOON_MS).unwrap();
 }
 
 #[test]
@@ -82,8 +82,14 @@ fn an_index_entry_that_came_and_went_leaves_no_tombstone() {
         incarnation: 1,
     };
     let mut partition = Partition::open(ID, actor, engine.clone(), options()).unwrap();
-    let mut write =
-        |key: &'static str, write| drop(partition.write(key.into(), write, None, NOON_MS).unwrap());
+    let mut write = |key: &'static str, write| {
+        drop(
+            partition
+                .writer()
+                .write(key.into(), write, None, NOON_MS)
+                .unwrap(),
+        )
+    };
     write("old", put(""));
     engine.queue.checkpoint_now();
     for key in ["old", "job"] {

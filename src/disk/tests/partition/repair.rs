@@ -63,7 +63,10 @@ fn fill(dir: &Path, peers: bool) {
         let mut partition = opened(&engine, id, 1).unwrap();
         for (n, key) in keys_of(id).into_iter().enumerate() {
             let write = |partition: &mut Partition, op| {
-                partition.write(key.clone(), op, None, NOON_MS).unwrap();
+                partition
+                    .writer()
+                    .write(key.clone(), op, None, NOON_MS)
+                    .unwrap();
             };
             write(&mut partition, put("first"));
             write(&mut partition, put("second"));
@@ -142,7 +145,7 @@ fn rebuilding(repaired: &Repaired) -> Vec<u16> {
 }
 
 fn value_of(partition: &Partition, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
-    let read = partition.read(key, NOON_MS)?;
+    let read = partition.rows().read(key, NOON_MS)?;
     Ok(read.map(|version| version.value))
 }
 
@@ -209,10 +212,10 @@ fn a_partition_that_does_not_check_is_set_aside_and_the_others_are_kept() {
     let engine = open_dir(dir.path()).unwrap();
     for id in [0, 1, 3] {
         let partition = opened(&engine, id, 2).unwrap();
-        assert!(!partition.is_rebuilding());
+        assert!(!partition.rows().is_rebuilding());
         assert_filled(&partition);
     }
-    assert!(opened(&engine, 2, 2).unwrap().is_rebuilding());
+    assert!(opened(&engine, 2, 2).unwrap().rows().is_rebuilding());
     assert!(
         repair(dir.path(), &HOW, &mut |_, _, _| {}).is_err(),
         "it is in use"
@@ -254,13 +257,16 @@ fn a_partition_that_was_set_aside_says_nothing_until_another_has_vouched() {
             "{result:?}"
         );
     };
-    waits(partition.read(&keys[1], NOON_MS).map(drop));
-    waits(partition.object(&keys[1]).map(drop));
-    waits(partition.keys_from(0, 9).map(drop));
-    waits(partition.names(b"", None, 9).map(drop));
-    let delete = partition.write(keys[1].clone(), Write::Delete, None, NOON_MS);
+    waits(partition.rows().read(&keys[1], NOON_MS).map(drop));
+    waits(partition.rows().object(&keys[1]).map(drop));
+    waits(partition.keys().keys_from(0, 9).map(drop));
+    waits(partition.keys().names(b"", None, 9).map(drop));
+    let delete = partition
+        .writer()
+        .write(keys[1].clone(), Write::Delete, None, NOON_MS);
     waits(delete.map(drop));
     partition
+        .writer()
         .write(keys[1].clone(), put("new"), None, NOON_MS)
         .unwrap();
 
@@ -269,16 +275,16 @@ fn a_partition_that_was_set_aside_says_nothing_until_another_has_vouched() {
     let ask = |from: &Partition| {
         let mut digest = other.digest();
         digest.clock = from.clock().clone();
-        from.delta(&digest)
+        from.history().delta(&digest)
     };
     assert_eq!(ask(&partition), DeltaAnswer::Unsure);
     assert_eq!(ask(&other), DeltaAnswer::Nothing);
-    assert_ne!(partition.sync_hash(), {
+    assert_ne!(partition.dead_actors().sync_hash(), {
         let clock = partition.clock();
-        clock.hash() ^ partition.fingerprint().rotate_left(32)
+        clock.hash() ^ partition.rows().fingerprint().rotate_left(32)
     });
     // This replica sends the data that it has, but never claims that it is everything.
-    let DeltaAnswer::Delta(delta) = partition.delta(&other.digest()) else {
+    let DeltaAnswer::Delta(delta) = partition.history().delta(&other.digest()) else {
         panic!("it has a write that the other lacks");
     };
     assert!(delta.more);
@@ -286,10 +292,16 @@ fn a_partition_that_was_set_aside_says_nothing_until_another_has_vouched() {
     assert!(partition.rebuilt().unwrap());
     assert!(!partition.rebuilt().unwrap(), "once");
     assert_eq!(value_of(&partition, &keys[1]).unwrap().unwrap(), "new");
-    assert_eq!(partition.delta(&partition.digest()), DeltaAnswer::Nothing);
+    assert_eq!(
+        partition.history().delta(&partition.digest()),
+        DeltaAnswer::Nothing
+    );
     drop((engine, partition));
     let engine = open_dir(dir.path()).unwrap();
-    assert!(!opened(&engine, 2, 3).unwrap().is_rebuilding(), "durable");
+    assert!(
+        !opened(&engine, 2, 3).unwrap().rows().is_rebuilding(),
+        "durable"
+    );
 }
 
 fn replica_of_partition(id: u16, node: u64) -> Partition {
@@ -310,9 +322,12 @@ fn a_crash_during_the_rebuild_does_not_forget_it() {
     for incarnation in 2..4 {
         let engine = open_dir(dir.path()).unwrap();
         let mut partition = opened(&engine, 0, incarnation).unwrap();
-        assert!(partition.is_rebuilding());
+        assert!(partition.rows().is_rebuilding());
         let key = keys_of(0).remove(0);
-        partition.write(key, put("new"), None, NOON_MS).unwrap();
+        partition
+            .writer()
+            .write(key, put("new"), None, NOON_MS)
+            .unwrap();
     }
     let other = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap();
     assert!(other.set_aside.is_none(), "there is nothing wrong with it");
@@ -320,7 +335,7 @@ fn a_crash_during_the_rebuild_does_not_forget_it() {
     let repaired = repair(dir.path(), &ACCEPTING, &mut |_, _, _| {}).unwrap();
     assert_eq!(rebuilding(&repaired), [0; 0]);
     let engine = open_dir(dir.path()).unwrap();
-    assert!(!opened(&engine, 0, 4).unwrap().is_rebuilding());
+    assert!(!opened(&engine, 0, 4).unwrap().rows().is_rebuilding());
 }
 
 #[test]
@@ -371,7 +386,7 @@ fn what_was_dropped_is_not_missed_when_a_directory_is_damaged() {
         incarnation: 3,
     };
     let dropped = opened(&engine, 2, 2).unwrap().dropped(actor).unwrap();
-    assert!(dropped.is_rebuilding());
+    assert!(dropped.rows().is_rebuilding());
     engine.fsync().unwrap();
     for id in [0, 1, 3] {
         assert_filled(&opened(&engine, id, 2).unwrap());
@@ -443,6 +458,7 @@ fn a_backup_that_is_restored_after_a_loss_brings_back_what_was_lost() {
     let mut partition = opened(&engine, 2, 2).unwrap();
     let keys = keys_of(2);
     partition
+        .writer()
         .write(keys[2].clone(), put("third"), None, NOON_MS + 1)
         .unwrap();
     let (clock, rows) = backup;
@@ -548,7 +564,7 @@ fn a_crash_while_the_new_database_takes_its_place_is_completed() {
         }
         let engine = open_dir(dir.path()).unwrap();
         assert!(
-            opened(&engine, 1, 2).unwrap().is_rebuilding(),
+            opened(&engine, 1, 2).unwrap().rows().is_rebuilding(),
             "{done} done"
         );
         assert_filled(&opened(&engine, 0, 2).unwrap());
@@ -595,10 +611,14 @@ fn own_writes_that_only_others_have_are_counted() {
     let theirs = b.partition.digest().clock;
     assert_eq!(a.partition.note_lost(&theirs), 1);
     assert_eq!(a.partition.note_lost(&theirs), 0, "once");
-    assert_eq!(a.partition.writes_lost(), 1);
+    assert_eq!(a.partition.stats().writes_lost, 1);
     a.pull(&b);
     assert_eq!(a.partition.note_lost(&theirs), 0);
-    assert_eq!(a.partition.writes_lost(), 1, "it was lost all the same");
+    assert_eq!(
+        a.partition.stats().writes_lost,
+        1,
+        "it was lost all the same"
+    );
 }
 
 /// Dots that a delta brings back before any digest of the peer arrives are counted too.
@@ -611,14 +631,14 @@ fn own_writes_that_a_delta_brings_back_are_counted() {
     b.take(&first);
     others.iter().for_each(|push| b.take(push));
     a.lose_tail();
-    let DeltaAnswer::Delta(delta) = b.partition.delta(&a.partition.digest()) else {
+    let DeltaAnswer::Delta(delta) = b.partition.history().delta(&a.partition.digest()) else {
         panic!("b knows more");
     };
     assert_eq!(a.partition.note_lost_in(&delta.covers), 2);
     assert_eq!(a.partition.note_lost_in(&delta.covers), 0, "once");
     a.pull(&b);
     assert_eq!(a.partition.note_lost(&b.partition.digest().clock), 0);
-    assert_eq!(a.partition.writes_lost(), 2);
+    assert_eq!(a.partition.stats().writes_lost, 2);
 }
 
 /// A repair carries over a copy that was being merged when the node stopped, with its staged rows.
@@ -632,6 +652,7 @@ fn what_was_being_taken_in_is_carried_over() {
         let mut keys = (0..).map(|n| Bytes::from(format!("new {n}")));
         let key = keys.find(|key| KEYSPACE.partition_of(key) == PartitionId(1));
         source
+            .writer()
             .write(key.unwrap(), put("new"), None, NOON_MS)
             .unwrap();
         let options = Options {
@@ -649,7 +670,7 @@ fn what_was_being_taken_in_is_carried_over() {
             asker: actor,
             clock: Clock::new(),
         };
-        let mut source = source.full_source(&request, 1).unwrap();
+        let mut source = FullSource::of(source.rows(), &request, 1).unwrap();
         let (rows, end) = (source.chunk(0).unwrap(), source.chunk(1).unwrap());
         let (Some(FullChunk::Rows(rows)), Some(FullChunk::End(end))) = (rows, end) else {
             panic!("one piece and its end");
@@ -668,7 +689,7 @@ fn what_was_being_taken_in_is_carried_over() {
     );
     let engine = open_dir(dir.path()).unwrap();
     let mut partition = opened(&engine, 1, 4).unwrap();
-    assert!(partition.is_arriving());
+    assert!(partition.rows().is_arriving());
     while partition.take_in(NOON_MS).unwrap() != TakenIn::Nothing {}
     assert_filled(&partition);
     assert_eq!(partition.stats().keys, KEYS * 3 / 4 + 1);

@@ -33,7 +33,7 @@ impl StreamView<'_> {
     ) -> Result<LateEntries, RequestError> {
         group.forget(head.forgotten);
         let mut late = LateEntries::default();
-        let searches = !self.partition.breaks(InjectedFault::SkipLateEntries);
+        let searches = !self.keys.rows().breaks(InjectedFault::SkipLateEntries);
         let Some(first) = group.start.next().filter(|_| searches) else {
             return Ok(late);
         };
@@ -88,6 +88,6 @@ impl StreamView<'_> {
                 .twins(ENTRIES, written.last)?
                 .iter()
                 .any(|one| one.writer == writer);
-        Ok(has_last && !self.partition.lacks_writes_of(writer))
+        Ok(has_last && !self.keys.lacks_writes_of(writer))
     }
 }

@@ -21,7 +21,7 @@ mod view;
 use std::cell::Cell;
 
 use netdb_core::object::Expiry;
-use netdb_store::{OrderedView, Partition};
+use netdb_store::{Keys, OrderedView};
 
 pub(crate) use change::add_each;
 pub(super) use change::plan;
@@ -31,7 +31,7 @@ pub(crate) use read::callable;
 
 /// One stream, as one request reads it.
 pub(crate) struct StreamView<'a> {
-    partition: &'a Partition,
+    keys: Keys<'a>,
     order: OrderedView<'a>,
     expiry: Expiry,
     now_ms: u64,

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, StreamId};
-use netdb_store::Partition;
+use netdb_store::Keys;
 
 use super::StreamView;
 use super::names::{self, ENTRIES, GROUPS};
@@ -193,14 +193,14 @@ impl StreamView<'_> {
 
 /// How many of the clients that wait for this may find something now.
 pub(crate) fn callable(
-    partition: &Partition,
+    keys: Keys<'_>,
     key: &[u8],
     wait: &StreamWait,
     wall_ms: u64,
 ) -> Result<u64, RequestError> {
     const ALL: u64 = u64::MAX;
-    let expiry = partition.expiry(key, wall_ms)?;
-    let view = StreamView::open(partition, CollectionKind::Stream, key, expiry, wall_ms)?;
+    let expiry = keys.expiry(key, wall_ms)?;
+    let view = StreamView::open(keys, CollectionKind::Stream, key, expiry, wall_ms)?;
     let group = match wait {
         StreamWait::After(id) => return Ok(if view.count_after(*id)? > 0 { ALL } else { 0 }),
         StreamWait::Group(name) => view.record::<GroupRecord>(&names::group(name))?,

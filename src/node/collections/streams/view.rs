@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 use netdb_core::object::{CollectionKind, Expiry, StreamId};
-use netdb_store::Partition;
+use netdb_store::Keys;
 
 use super::StreamView;
 use super::names::{self, ENTRIES, EntryName, GROUPS, HEAD, behind};
@@ -19,7 +19,7 @@ const TWINS_MAX: usize = 16;
 
 impl<'a> StreamView<'a> {
     pub(crate) fn open(
-        partition: &'a Partition,
+        keys: Keys<'a>,
         kind: CollectionKind,
         key: &[u8],
         expiry: Expiry,
@@ -28,9 +28,9 @@ impl<'a> StreamView<'a> {
         if kind != CollectionKind::Stream {
             return Err(RequestError::WrongType);
         }
-        let order = partition.ordered(kind, key, &expiry)?;
+        let order = keys.ordered(kind, key, &expiry)?;
         Ok(Self {
-            partition,
+            keys,
             order,
             expiry,
             now_ms,
@@ -180,7 +180,7 @@ impl<'a> StreamView<'a> {
 
     /// The join of the concurrent values of an element.
     pub(super) fn record<T: StreamRecord>(&self, name: &[u8]) -> Result<Option<T>, RequestError> {
-        let versions = self.partition.versions(&self.order.row(name))?;
+        let versions = self.keys.rows().versions(&self.order.row(name))?;
         versions
             .iter()
             .filter(|(_, one)| !self.expiry.is_over(one.hlc))

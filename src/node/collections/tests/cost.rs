@@ -3,9 +3,9 @@
 use std::ops::{Bound, RangeInclusive};
 
 use netdb_core::object::Row;
-use netdb_store::RowBudget;
 use netdb_store::engine::{Batch, EngineError, Index, Loaded, Piece, Reader, Reopened, Space};
 use netdb_store::order::OrderRecord;
+use netdb_store::{PartitionDraft, RowBudget};
 use parking_lot::Mutex;
 
 use super::streams::keeping;
@@ -363,9 +363,16 @@ fn a_set_that_has_begun_anew_is_counted_once() {
     let mut cold = Holder::on(engine.clone(), kind, 2);
     let [first, _, third] = [1, 2, 3].map(|salt| {
         let calls = engine.during(|| {
-            let draft = cold.partition.draft(salt).unwrap();
-            let expiry = draft.expiry(&KEY, set.wall_ms).unwrap();
-            assert_eq!(draft.count_elements(kind, &KEY, &expiry).unwrap(), 2_100);
+            let draft = PartitionDraft::of(&mut cold.partition, salt).unwrap();
+            let expiry = draft.copy().keys().expiry(&KEY, set.wall_ms).unwrap();
+            assert_eq!(
+                draft
+                    .copy()
+                    .keys()
+                    .count_elements(kind, &KEY, &expiry)
+                    .unwrap(),
+                2_100
+            );
         });
         calls.reads
     });

@@ -106,7 +106,7 @@ fn a_deleted_stream_stays_gone_under_another_type_until_it_is_swept() {
         key.alter(CollectionWrite::Put { elements, only }).unwrap();
         let elements = vec!["a".into()];
         key.alter(CollectionWrite::Remove { elements }).unwrap();
-        assert_eq!(key.partition.shown(&KEY, key.wall_ms).unwrap(), None);
+        assert_eq!(key.partition.keys().shown(&KEY, key.wall_ms).unwrap(), None);
     }
     key.sweep(false);
     key.sweep(false);

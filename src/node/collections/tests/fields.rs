@@ -42,7 +42,7 @@ impl Holder {
     }
 
     fn end_hash(&mut self, at_ms: Option<u64>) {
-        let expiry = self.partition.expiry(&KEY, self.wall_ms).unwrap();
+        let expiry = self.partition.keys().expiry(&KEY, self.wall_ms).unwrap();
         self.commit([(end_row(&KEY), Write::Expiry(expiry.ending(at_ms)))].into());
     }
 
@@ -89,11 +89,15 @@ impl Holder {
         );
         assert_eq!(read(CollectionRead::Count), Reply::Number(all.len() as u64));
         assert_eq!(
-            self.partition.has_key(&KEY, wall_ms).unwrap() && self.partition.has_collections(),
+            self.partition.keys().has_key(&KEY, wall_ms).unwrap()
+                && self.partition.keys().has_collections(),
             !all.is_empty()
         );
         assert_eq!(
-            self.partition.key_count(Namespace::PLAIN, wall_ms).unwrap(),
+            self.partition
+                .keys()
+                .key_count(Namespace::PLAIN, wall_ms)
+                .unwrap(),
             u64::from(!all.is_empty())
         );
         all

@@ -85,6 +85,7 @@ impl Holder {
     fn commit(&mut self, writes: super::clear::Writes) {
         self.sent.extend(
             self.partition
+                .writer()
                 .write_all(writes.into_iter(), self.wall_ms)
                 .unwrap(),
         );

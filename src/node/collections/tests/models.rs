@@ -294,7 +294,7 @@ proptest! {
                 0 => set.add(member, number(rng)),
                 1 => drop(set.take(side(rng), 1, rng.random_bool(0.8).then_some(ticket(step)))),
                 2 => {
-                    for (row, ticket) in set.partition.claims(u64::MAX, 1).unwrap() {
+                    for (row, ticket) in set.partition.keys().claims(u64::MAX, 1).unwrap() {
                         assert_eq!(set.settle(ticket, &[row], rng.random()), 1);
                     }
                 }

@@ -42,13 +42,18 @@ fn claimed_items_are_hidden_and_come_back_to_their_places() {
     list.push(Side::Last, ["b"]);
     let (_, rows) = list.take(Side::First, 2, Some(ticket(1)));
     let here = &list.partition;
-    assert!(!here.has_key(&KEY, NOON_MS).unwrap());
-    assert!(!here.has_something(&List.collection(&KEY), NOON_MS).unwrap());
-    assert!(here.is_all_claimed(&KEY, NOON_MS).unwrap());
-    assert_eq!(here.key_count(Namespace::PLAIN, NOON_MS).unwrap(), 0);
-    assert_eq!(here.claims(NOON_MS, 9).unwrap(), []);
+    assert!(!here.keys().has_key(&KEY, NOON_MS).unwrap());
+    assert!(
+        !here
+            .keys()
+            .has_something(&List.collection(&KEY), NOON_MS)
+            .unwrap()
+    );
+    assert!(here.keys().is_all_claimed(&KEY, NOON_MS).unwrap());
+    assert_eq!(here.keys().key_count(Namespace::PLAIN, NOON_MS).unwrap(), 0);
+    assert_eq!(here.keys().claims(NOON_MS, 9).unwrap(), []);
     assert_eq!(
-        here.claims(NOON_MS + 1, 1).unwrap(),
+        here.keys().claims(NOON_MS + 1, 1).unwrap(),
         [(rows[0].clone(), ticket(1))]
     );
     list.push(Side::Last, ["c"]);
@@ -57,7 +62,7 @@ fn claimed_items_are_hidden_and_come_back_to_their_places() {
     assert_eq!(list.settle(ticket(1), &rows, false), 2);
     assert_eq!(list.settle(ticket(1), &rows, true), 0);
     assert_eq!(list.shown(), "a b c");
-    assert_eq!(list.partition.names(b"k", None, 9).unwrap(), ["key"]);
+    assert_eq!(list.partition.keys().names(b"k", None, 9).unwrap(), ["key"]);
     let foreign = CollectionWrite::Settle {
         ticket: ticket(1),
         rows,
@@ -114,7 +119,7 @@ fn the_expiry_goes_with_the_last_delivered_item() {
     for is_delivered in [false, true] {
         let (_, rows) = list.take(Side::First, 1, Some(ticket(1)));
         list.settle(ticket(1), &rows, is_delivered);
-        assert_eq!(list.partition.has_end(&KEY).unwrap(), !is_delivered);
+        assert_eq!(list.partition.keys().has_end(&KEY).unwrap(), !is_delivered);
     }
 }
 
@@ -204,7 +209,7 @@ fn a_claim_without_its_item_has_the_effect_of_the_whole_or_none() {
             }
             replica.receive(vec![claim.clone()]);
             replica.verified();
-            replica.partition.versions(&rows[0]).unwrap()
+            replica.partition.rows().versions(&rows[0]).unwrap()
         });
         assert_eq!(with_short, with_whole);
     }
@@ -279,17 +284,27 @@ fn deleted_rows_that_wait_for_a_lost_push_are_not_swept() {
     let [mut writer, mut replica] = [1, 2].map(|node| Holder::new(kind, node).partition);
     let collection = kind.collection(b"key");
     let put = || crate::collections::clear::lasting("v".into());
-    writer.write("lost".into(), put(), None, 1).unwrap();
+    writer
+        .writer()
+        .write("lost".into(), put(), None, 1)
+        .unwrap();
     // So many stay that the names are read from the engine, which lists deleted rows too.
     for (write, count) in [(put(), 2_000), (netdb_store::Write::Delete, 600_u32)] {
         for number in 0..count {
             let field = element_row(&collection, &number.to_be_bytes());
-            let push = writer.write(field, write.clone(), None, 1).unwrap();
+            let push = writer
+                .writer()
+                .write(field, write.clone(), None, 1)
+                .unwrap();
             assert!(replica.apply_pushes(&push, 1).iter().all(Result::is_ok));
         }
     }
     assert_eq!(
-        replica.row_names(&collection, None, 9_000).unwrap().len(),
+        replica
+            .rows()
+            .row_names(&collection, None, 9_000)
+            .unwrap()
+            .len(),
         2_000
     );
     let expiry = Expiry {
@@ -297,7 +312,11 @@ fn deleted_rows_that_wait_for_a_lost_push_are_not_swept() {
         ..Expiry::default()
     };
     assert_eq!(
-        replica.gone(&collection, &expiry, 9_000).unwrap().len(),
+        replica
+            .keys()
+            .gone(&collection, &expiry, 9_000)
+            .unwrap()
+            .len(),
         1_400
     );
 }
@@ -312,5 +331,5 @@ fn a_report_settles_both_claims_of_a_member_that_was_popped_twice() {
         claims.extend(rows.into_iter().map(|row| (row, ticket)));
     }
     set.alter(CollectionWrite::Delivered { claims }).unwrap();
-    assert!(!set.partition.has_rows_of_elements(&KEY).unwrap());
+    assert!(!set.partition.keys().has_rows_of_elements(&KEY).unwrap());
 }

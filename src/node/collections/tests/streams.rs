@@ -86,7 +86,7 @@ impl Holder {
     }
 
     fn consume(&mut self, write: ConsumerWrite) -> Vec<u64> {
-        let name = self.partition.writer().to_string();
+        let name = self.partition.keys().writer_id().to_string();
         numbers(self.in_group(GroupWrite::Consumer(name.into(), write)))
     }
 
@@ -108,7 +108,7 @@ impl Holder {
 
     fn calls_a_consumer(&self) -> bool {
         callable(
-            &self.partition,
+            self.partition.keys(),
             &KEY,
             &StreamWait::Group("g".into()),
             self.wall_ms,

@@ -45,7 +45,7 @@ impl Node {
         let id = self.keyspace().partition_of(key);
         self.view().group(id).is_owner
             && self.decisions().inbox().tears_of(id).last().is_none()
-            && self.copies().copy_is(id, Partition::is_whole)
+            && self.copies().copy_is(id, |copy| copy.rows().is_whole())
     }
 
     /// The partitions of this node whose copies it takes for torn.

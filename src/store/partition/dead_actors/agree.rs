@@ -33,26 +33,37 @@
 
 use std::collections::BTreeSet;
 
-use netdb_core::clock::{ACTORS_MAX, ActorId, Clock, Dot, DotSet, Entry, NodeId};
+use netdb_core::clock::{ActorId, Clock, Dot, DotSet, Entry};
 
+use super::earlier::Earlier;
+use super::promises::Closings;
 use super::promises::hash_of;
-use crate::Refusal;
 use crate::exchange::Closing;
-use crate::partition::Partition;
+use crate::partition::peers::KnownPeers;
+use crate::partition::rows::Rows;
 
-impl Partition {
-    /// Notes the incarnation through which `peer` sent a digest or request.
-    pub fn note_opening(&mut self, peer: NodeId, opening: ActorId) {
-        if opening.node == peer && peer != self.actor.node {
-            self.closings.note_opening(opening);
-            self.peers.note_writer(opening);
+/// What a replica knows about the dead actors of its partition.
+#[derive(Clone, Copy)]
+pub struct DeadActors<'a> {
+    rows: &'a Rows,
+    closings: &'a Closings,
+    peers: &'a KnownPeers,
+    earlier: &'a Earlier,
+}
+
+impl<'a> DeadActors<'a> {
+    pub(crate) fn of(
+        rows: &'a Rows,
+        closings: &'a Closings,
+        peers: &'a KnownPeers,
+        earlier: &'a Earlier,
+    ) -> Self {
+        Self {
+            rows,
+            closings,
+            peers,
+            earlier,
         }
-    }
-
-    /// Notes whether `peer` says that it holds data of the partition. "Nothing" only counts while
-    /// all members are reachable, because the peer may have received data since.
-    pub fn note_holding(&mut self, peer: NodeId, holds: bool) {
-        self.closings.note_holding(peer, holds);
     }
 
     /// The actors that would be closed now if they were known to be dead, or are being closed.
@@ -65,12 +76,6 @@ impl Partition {
         actors
     }
 
-    /// Notes the actors of Raft groups that write no more, and whose logged writes this copy has
-    /// all applied.
-    pub fn note_retired(&mut self, actors: &BTreeSet<ActorId>) {
-        self.closings.note_retired(actors);
-    }
-
     /// What to tell about dead actors with a digest; none if there is nothing to tell.
     pub fn closing(&self) -> Option<Closing> {
         let quiet = self.closings.frozen().len() == 0 && self.interest().is_empty();
@@ -80,58 +85,31 @@ impl Partition {
     /// The reply to a peer that has sent something about dead actors.
     pub fn closing_answer(&self) -> Closing {
         Closing {
-            partition: self.id,
-            from: self.actor,
-            view: self.closings.view(self.actor),
+            partition: self.rows.id(),
+            from: self.rows.actor(),
+            view: self.closings.view(self.rows.actor()),
             frozen: self.closings.promised().collect(),
             wanted: self.wanted().collect(),
         }
     }
 
-    /// Stores what `peer` tells about dead actors.
-    pub fn note_closing(&mut self, peer: NodeId, closing: Closing) -> Result<(), Refusal> {
-        if closing.partition != self.id {
-            return Err(Refusal::WrongPartition);
-        }
-        if closing.frozen.len() + closing.wanted.len() > ACTORS_MAX {
-            return Err(Refusal::TooManyDots);
-        }
-        if closing.frozen.contains_key(&self.actor) {
-            return Err(Refusal::ForgedDot);
-        }
-        self.note_opening(peer, closing.from);
-        self.closings.hear(peer, closing);
-        Ok(())
-    }
-
-    /// Notes that `peer` has the same [`sync_hash`](Self::sync_hash): the same clock, and the same
-    /// view and promises if any actor is to be closed.
-    pub fn note_even(&mut self, peer: NodeId) {
-        self.peers.note_clock(peer, self.clock.clone(), 0);
-        if self.closing_hash() == 0 {
-            return;
-        }
-        let mine = self.closing_answer();
-        self.closings.hear_same(peer, mine);
-    }
-
     /// The hash that two replicas compare to see whether they must sync: it covers the clock, the
     /// rows, and the state of dead actors.
     pub fn sync_hash(&self) -> u64 {
-        let state = self.hash() ^ self.fingerprint().rotate_left(32);
+        let state = self.rows.clock().hash() ^ self.rows.fingerprint().rotate_left(32);
         // A replica that is incomplete, or whose rows do not match its clock, gets a hash that
         // differs from all others. That makes it compare clocks with its peers.
-        let own = if self.is_whole() {
+        let own = if self.rows.is_whole() {
             0
         } else {
-            self.actor.incarnation | 1
+            self.rows.actor().incarnation | 1
         };
         state ^ self.closing_hash() ^ own
     }
 
     /// A hash of the state of dead actors. Zero if no actor is to be closed, or if some replica is
     /// unreachable, because no actor can be closed then.
-    fn closing_hash(&self) -> u64 {
+    pub(crate) fn closing_hash(&self) -> u64 {
         if !self.closings.is_complete() {
             return 0;
         }
@@ -139,8 +117,8 @@ impl Partition {
         if self.closings.frozen().len() == 0 && interest.is_empty() {
             return 0;
         }
-        let view = match self.closings.view(self.actor) {
-            0 => hash_of([self.actor]),
+        let view = match self.closings.view(self.rows.actor()) {
+            0 => hash_of([self.rows.actor()]),
             view => view,
         };
         let promised = self.closings.promised().map(|(actor, entry)| {
@@ -155,13 +133,14 @@ impl Partition {
 
     /// Dead actors that left residual contexts or holes here. Those of living actors disappear when
     /// the missing dots arrive.
-    pub(super) fn wanted(&self) -> impl Iterator<Item = ActorId> {
+    fn wanted(&self) -> impl Iterator<Item = ActorId> {
         let lives = |actor: ActorId| self.closings.opening_of(actor.node) == Some(actor);
-        self.table
+        self.rows
+            .table()
             .residual_actors()
-            .chain(self.clock.holed().map(|(actor, _)| actor))
+            .chain(self.rows.clock().holed().map(|(actor, _)| actor))
             .chain(self.earlier_to_close())
-            .filter(move |&actor| actor != self.actor && !lives(actor))
+            .filter(move |&actor| actor != self.rows.actor() && !lives(actor))
     }
 
     /// Actors that are open here and that this replica or another one wants closed, or that another
@@ -171,14 +150,39 @@ impl Partition {
         let heard = heard.flat_map(|voice| voice.wanted.iter().chain(voice.frozen.keys()));
         self.wanted()
             .chain(heard.copied())
-            .filter(|&actor| !self.clock.is_closed(actor) && !self.closings.is_frozen(actor))
+            .filter(|&actor| !self.rows.clock().is_closed(actor) && !self.closings.is_frozen(actor))
             .collect()
+    }
+
+    /// Whether an actor is dead: see `agree`. A node declares its earlier incarnations dead when
+    /// its present one has frozen them. If that node is no replica any more, it cannot repeat this, so
+    /// the freeze of any replica counts.
+    pub(super) fn is_dead(&self, actor: ActorId) -> bool {
+        if actor.node == self.rows.actor().node {
+            return actor != self.rows.actor();
+        }
+        if self.closings.is_retired(actor) {
+            return true;
+        }
+        let is_of_replica = self.closings.replicas().contains(&actor.node);
+        self.closings.voices().any(|voice| {
+            let of_its_earlier = voice.from.node == actor.node && voice.from != actor;
+            (of_its_earlier || !is_of_replica) && voice.frozen.contains_key(&actor)
+        })
+    }
+
+    pub(crate) fn is_same_everywhere(&self, actor: ActorId) -> bool {
+        let own = self.rows.clock().entry(actor);
+        self.closings.replicas().iter().all(|peer| {
+            let known = self.peers.clock(*peer);
+            known.is_some_and(|clock| clock.entry(actor) == own)
+        })
     }
 
     /// Whether `dot` must be refused: it is a new dot of a dead actor, and not among the dots that
     /// its replicas have agreed on or are agreeing on (PROTOCOL 3.9).
     pub(crate) fn refuses(&self, dot: Dot) -> bool {
-        !self.clock.contains(dot)
+        !self.rows.clock().contains(dot)
             && self
                 .agreed(dot.actor)
                 .is_some_and(|entry| !entry.has(dot.n))
@@ -200,8 +204,8 @@ impl Partition {
 
     /// The dots that may be accepted of a frozen or closed actor; none if the actor is neither.
     pub(crate) fn agreed(&self, actor: ActorId) -> Option<Entry> {
-        if self.clock.is_closed(actor) {
-            return self.clock.entry(actor);
+        if self.rows.clock().is_closed(actor) {
+            return self.rows.clock().entry(actor);
         }
         if !self.closings.is_frozen(actor) {
             return None;
@@ -211,5 +215,14 @@ impl Partition {
             agreed.join(entry);
         }
         Some(agreed)
+    }
+
+    /// The earlier incarnations of this replica that must be closed because of their sums.
+    fn earlier_to_close(&self) -> impl Iterator<Item = ActorId> + '_ {
+        let entries = self.earlier.has_sums.then(|| self.rows.clock().entries());
+        let actors = entries.into_iter().flatten();
+        let open = actors.filter(|(_, entry)| !entry.is_closed());
+        open.map(|(actor, _)| actor)
+            .filter(|actor| self.rows.is_earlier(*actor))
     }
 }

@@ -21,61 +21,55 @@ use netdb_core::clock::ActorId;
 use netdb_core::object::Versions;
 
 use crate::injected_fault::InjectedFault;
-use crate::partition::Partition;
+use crate::partition::peers::KnownPeers;
+use crate::partition::rows::Rows;
+use netdb_core::clock::NodeId;
+use std::collections::BTreeSet;
 
-impl Partition {
-    /// Whether an addition here replaces the sum of `actor`.
-    pub(crate) fn takes_over(&self, actor: ActorId) -> bool {
-        // The Raft log orders the terms of a group, so the sums of earlier terms are final and have
-        // been applied.
-        if actor == self.actor || actor.node == self.actor.node && self.is_ahead() {
-            return true;
+/// What is known of the counter sums that earlier incarnations of this replica have left.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Earlier {
+    /// The cluster has no other member.
+    pub(crate) is_single: bool,
+    /// Whether some counter has sums of earlier incarnations.
+    pub(crate) has_sums: bool,
+    /// All earlier incarnations are closed everywhere, unknown ones included.
+    pub(crate) is_over: bool,
+}
+
+impl Earlier {
+    /// Whether an addition to `rows` replaces the sum of `actor`, which is not their present actor.
+    pub(crate) fn takes_over(&self, rows: &Rows, actor: ActorId, is_only_copy: bool) -> bool {
+        let is_final = self.is_over && rows.clock().is_closed(actor);
+        if rows.breaks(InjectedFault::TakeOverSumsOfOthers) {
+            return is_final;
         }
-        if self.breaks(InjectedFault::TakeOverSumsOfOthers) {
-            return self.earlier.is_over && self.clock.is_closed(actor);
-        }
-
-        actor.node == self.actor.node
-            && (self.earlier.is_over && self.clock.is_closed(actor)
-                || self.is_only_copy()
-                || self.breaks(InjectedFault::TakeOverSumsTooEarly))
-    }
-
-    /// Whether there never was another replica.
-    pub(crate) fn is_only_copy(&self) -> bool {
-        let never_had_another = !self.has_had_peers() && !self.is_rebuilding();
-        let own = self.earlier.is_single && self.is_alone && never_had_another;
-        (self.drafted.as_ref()).map_or(own, |drafted| drafted.is_of_only_copy)
+        rows.is_earlier(actor)
+            && (is_final || is_only_copy || rows.breaks(InjectedFault::TakeOverSumsTooEarly))
     }
 
     /// Notes whether an addition has left sums of earlier incarnations.
-    pub(crate) fn note_sums_left(&mut self, kept: &Versions) {
-        let mut actors = kept.dots().map(|dot| dot.actor);
-        self.earlier.has_sums |= actors.any(|actor| self.is_earlier(actor));
-    }
-
-    /// The earlier incarnations of this replica that must be closed because of their sums.
-    pub(super) fn earlier_to_close(&self) -> impl Iterator<Item = ActorId> + '_ {
-        let entries = self.earlier.has_sums.then(|| self.clock.entries());
-        let actors = entries.into_iter().flatten();
-        let open = actors.filter(|(_, entry)| !entry.is_closed());
-        open.map(|(actor, _)| actor)
-            .filter(|actor| self.is_earlier(*actor))
+    pub(crate) fn note_sums_left(&mut self, rows: &Rows, kept: &Versions) {
+        self.has_sums |= kept.dots().any(|dot| rows.is_earlier(dot.actor));
     }
 
     /// Checks whether all earlier incarnations of this replica are closed everywhere. Call it only
     /// while all holders of a copy are reachable.
-    pub(super) fn look_back(&mut self) {
-        if self.earlier.is_over || !self.earlier.has_sums {
+    pub(super) fn look_back(
+        &mut self,
+        rows: &Rows,
+        replicas: &BTreeSet<NodeId>,
+        peers: &KnownPeers,
+    ) {
+        if self.is_over || !self.has_sums {
             return;
         }
-        let mut replicas = self.closings.replicas().iter();
-        self.earlier.is_over = replicas.all(|peer| {
-            let Some(clock) = self.peers.clock(*peer) else {
+        self.is_over = replicas.iter().all(|peer| {
+            let Some(clock) = peers.clock(*peer) else {
                 return false;
             };
-            let mut unlike = clock.entries_unlike(&self.clock);
-            unlike.all(|(actor, _)| !self.is_earlier(actor) || self.clock.is_closed(actor))
+            let mut unlike = clock.entries_unlike(rows.clock());
+            unlike.all(|(actor, _)| !rows.is_earlier(actor) || rows.clock().is_closed(actor))
         });
     }
 }

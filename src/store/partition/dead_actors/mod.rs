@@ -1,6 +1,6 @@
 //! How replicas forget the actors of nodes that restarted or are gone (PROTOCOL 3.9).
 
-mod agree;
-mod earlier;
+pub(super) mod agree;
+pub(super) mod earlier;
 pub(super) mod promises;
-mod seal;
+pub(super) mod seal;

@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use netdb_core::clock::{ActorId, Clock, Entry, NodeId};
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::StoreError;
 use crate::engine::Batch;
 use crate::exchange::Closing;
+use crate::partition::log::DotLog;
+use crate::partition::rows::Rows;
 
 /// What a replica knows about the closing of dead actors.
 #[derive(Debug, Default)]
@@ -41,17 +44,6 @@ struct Promise {
     made: Option<Entry>,
 }
 
-/// What is known of the counter sums that earlier incarnations of this replica have left.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Earlier {
-    /// The cluster has no other member.
-    pub(crate) is_single: bool,
-    /// Whether some counter has sums of earlier incarnations.
-    pub(crate) has_sums: bool,
-    /// All earlier incarnations are closed everywhere, unknown ones included.
-    pub(crate) is_over: bool,
-}
-
 impl Closings {
     pub(crate) fn new(frozen: BTreeSet<ActorId>, peers: BTreeSet<NodeId>) -> Self {
         let unmade = frozen.into_iter().map(|actor| (actor, Promise::default()));
@@ -66,8 +58,22 @@ impl Closings {
         self.frozen.contains_key(&actor)
     }
 
-    /// Updates the state from a committed batch.
-    pub(crate) fn install(&mut self, batch: &Batch) {
+    /// Commits a batch that may close actors, or changes the marks. A closed actor is frozen no longer.
+    pub(in crate::partition) fn commit(
+        &mut self,
+        rows: &mut Rows,
+        log: &mut DotLog,
+        mut batch: Batch,
+    ) -> Result<(), StoreError> {
+        let closed = batch.entries.iter().filter(|(_, entry)| entry.is_closed());
+        let closed = Vec::from_iter(closed.map(|(actor, _)| *actor));
+        let thawed = closed.iter().filter(|actor| self.is_frozen(**actor));
+        batch.frozen.extend(thawed.map(|actor| (*actor, false)));
+        rows.commit_but_keep_rows(&mut batch)?;
+        if !closed.is_empty() {
+            // Dots that were void to other replicas may have taken effect here.
+            log.forget_included();
+        }
         for &(actor, is_frozen) in &batch.frozen {
             if is_frozen {
                 self.frozen.entry(actor).or_default();
@@ -75,7 +81,8 @@ impl Closings {
                 self.frozen.remove(&actor);
             }
         }
-        self.peers.extend(batch.peers.iter().copied());
+        self.peers.extend(batch.peers);
+        Ok(())
     }
 
     /// A hash of all replicas with their present incarnations; zero while a replica or its
@@ -153,15 +160,15 @@ impl Closings {
         self.openings.get(&peer).copied()
     }
 
-    pub(super) fn note_opening(&mut self, opening: ActorId) {
+    pub(crate) fn note_opening(&mut self, opening: ActorId) {
         self.openings.insert(opening.node, opening);
     }
 
-    pub(super) fn note_retired(&mut self, actors: &BTreeSet<ActorId>) {
+    pub(crate) fn note_retired(&mut self, actors: &BTreeSet<ActorId>) {
         self.retired.clone_from(actors);
     }
 
-    pub(super) fn note_holding(&mut self, peer: NodeId, holds: bool) {
+    pub(crate) fn note_holding(&mut self, peer: NodeId, holds: bool) {
         if holds {
             self.empty.remove(&peer);
         } else if self.settled {
@@ -192,14 +199,14 @@ impl Closings {
     }
 
     /// Keeps a message of the present incarnation of `peer`.
-    pub(super) fn hear(&mut self, peer: NodeId, closing: Closing) {
+    pub(crate) fn hear(&mut self, peer: NodeId, closing: Closing) {
         if self.opening_of(peer) == Some(closing.from) {
             self.heard.insert(peer, closing);
         }
     }
 
     /// Notes that `peer` has the view and the promises of this replica's message.
-    pub(super) fn hear_same(&mut self, peer: NodeId, mine: Closing) {
+    pub(crate) fn hear_same(&mut self, peer: NodeId, mine: Closing) {
         let Some(from) = self.opening_of(peer) else {
             return;
         };
@@ -237,7 +244,7 @@ impl Closings {
     }
 
     /// Makes the prepared promises, whose dots are durable now.
-    pub(super) fn confirm(&mut self) {
+    pub(crate) fn confirm(&mut self) {
         for promise in self.frozen.values_mut() {
             if let Some(entry) = promise.pending.take() {
                 promise.made = Some(entry);

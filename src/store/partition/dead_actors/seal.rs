@@ -5,37 +5,67 @@ use std::collections::BTreeSet;
 
 use netdb_core::clock::{ActorId, Dot, Entry, NodeId};
 
+use super::agree::DeadActors;
+use super::earlier::Earlier;
+use super::promises::Closings;
 use crate::StoreError;
 use crate::engine::Batch;
 use crate::injected_fault::InjectedFault;
-use crate::partition::{Advance, Partition};
+use crate::partition::log::DotLog;
+use crate::partition::peers::KnownPeers;
+use crate::partition::rows::Rows;
+use crate::partition::rows::advance::Advance;
 
 /// The most holes that are logged as void one by one when an actor is sealed. For more, the floor
 /// is raised instead, and peers that lack them get a full sync: a peer may claim 2^60 holes.
 const VOIDS_LOGGED_MAX: u64 = 4096;
 
-impl Partition {
-    /// Does the next possible step of closing dead actors. `replicas` are the partition's other
-    /// replicas and `others` the remaining members. `settled` says that both have been the same for
-    /// a while and are all reachable.
-    ///
-    /// Returns whether there are promises to send once they are durable: sync the engine, then call
-    /// [`confirm`](Self::confirm).
-    pub fn tend(
+/// Closes the dead actors of one partition.
+pub(crate) struct Sealer<'a> {
+    rows: &'a mut Rows,
+    log: &'a mut DotLog,
+    closings: &'a mut Closings,
+    peers: &'a KnownPeers,
+    earlier: &'a mut Earlier,
+}
+
+impl<'a> Sealer<'a> {
+    pub(crate) fn of(
+        rows: &'a mut Rows,
+        log: &'a mut DotLog,
+        closings: &'a mut Closings,
+        peers: &'a KnownPeers,
+        earlier: &'a mut Earlier,
+    ) -> Self {
+        Self {
+            rows,
+            log,
+            closings,
+            peers,
+            earlier,
+        }
+    }
+
+    fn known(&self) -> DeadActors<'_> {
+        DeadActors::of(self.rows, self.closings, self.peers, self.earlier)
+    }
+
+    /// Does the next possible step: see [`Partition::tend`](crate::Partition::tend).
+    pub(crate) fn tend(
         &mut self,
         replicas: &BTreeSet<NodeId>,
         others: &BTreeSet<NodeId>,
         settled: bool,
     ) -> Result<bool, StoreError> {
-        if self.is_arriving() {
+        if self.rows.is_arriving() {
             // The merge or removal in progress will change which dots of dead actors are here.
             return Ok(false);
         }
         self.closings.note_members(replicas, others, settled);
-        if self.breaks(InjectedFault::IgnoreFormerReplicas) {
+        if self.rows.breaks(InjectedFault::IgnoreFormerReplicas) {
             self.closings.presume_others_empty();
         }
-        self.settle();
+        self.rows.settle(self.peers.writers());
         let new = self.closings.new_peers();
         self.commit_marks(Vec::new(), new)?;
         self.adopt_closed()?;
@@ -43,25 +73,20 @@ impl Partition {
             self.thaw_living()?;
             self.freeze_dead()?;
             self.seal_agreed()?;
-            self.look_back();
+            (self.earlier).look_back(self.rows, self.closings.replicas(), self.peers);
         }
-        Ok(self.closings.prepare_promises(&self.clock))
-    }
-
-    /// Call this once everything that [`tend`](Self::tend) prepared is durable.
-    pub fn confirm(&mut self) {
-        self.closings.confirm();
+        Ok(self.closings.prepare_promises(self.rows.clock()))
     }
 
     /// Closes actors that a peer has closed and whose dots are all here. The replicas have agreed
     /// on them, with this replica or before it was one.
     fn adopt_closed(&mut self) -> Result<(), StoreError> {
-        let mut advance = Advance::new(&self.clock);
+        let mut advance = Advance::new(self.rows.clock());
         let differing = self.peers.clocks().map(|(_, clock)| clock);
-        for clock in differing.filter(|clock| clock.hash() != self.clock.hash()) {
-            let unlike = clock.entries_unlike(&self.clock);
+        for clock in differing.filter(|clock| clock.hash() != self.rows.clock().hash()) {
+            let unlike = clock.entries_unlike(self.rows.clock());
             for (actor, theirs) in unlike.filter(|(_, entry)| entry.is_closed()) {
-                let own = self.clock.entry(actor).unwrap_or_default();
+                let own = self.rows.clock().entry(actor).unwrap_or_default();
                 let whole = own.base() == theirs.base() && own.above().is_empty();
                 if whole && !own.is_closed() {
                     advance.close(actor);
@@ -71,8 +96,8 @@ impl Partition {
         if advance.is_empty() {
             return Ok(());
         }
-        let batch = self.step(Vec::new(), &[], advance)?;
-        self.commit(batch)
+        let batch = self.rows.step(Vec::new(), &[], advance)?;
+        self.closings.commit(self.rows, self.log, batch)
     }
 
     /// Undoes the freezing of actors that turn out to be alive.
@@ -89,7 +114,7 @@ impl Partition {
     /// same dots of them, so that only late dots are refused. If a peer has frozen an actor, this
     /// replica follows at once, because the peer already refuses dots that were not promised.
     fn freeze_dead(&mut self) -> Result<(), StoreError> {
-        let view = self.closings.view(self.actor);
+        let view = self.closings.view(self.rows.actor());
         if !self.closings.all(view, |_| true) {
             return Ok(());
         }
@@ -97,17 +122,21 @@ impl Partition {
             let mut voices = self.closings.voices();
             voices.any(|voice| voice.frozen.contains_key(&actor))
         };
-        let dead = self.interest().into_iter().filter(|a| self.is_dead(*a));
-        let ready = dead.filter(|&actor| spreads(actor) || self.is_same_everywhere(actor));
+        let dead = self
+            .known()
+            .interest()
+            .into_iter()
+            .filter(|a| self.known().is_dead(*a));
+        let ready = dead.filter(|&actor| spreads(actor) || self.known().is_same_everywhere(actor));
         let frozen = ready.map(|actor| (actor, true)).collect();
         self.commit_marks(frozen, Vec::new())
     }
 
     /// Closes actors for which all replicas have promised the same dots.
     fn seal_agreed(&mut self) -> Result<(), StoreError> {
-        let agreed = self.closings.agreed(self.actor, &self.clock);
+        let agreed = self.closings.agreed(self.rows.actor(), self.rows.clock());
         #[cfg(any(test, feature = "testing"))]
-        let agreed = self.with_unfrozen_dead(agreed);
+        let agreed = (self.rows).with_unfrozen_dead(self.known(), self.closings, agreed);
         for actor in agreed {
             self.seal(actor)?;
         }
@@ -116,46 +145,21 @@ impl Partition {
 
     /// Fills the holes of a dead actor for good and drops all contexts of it.
     fn seal(&mut self, actor: ActorId) -> Result<(), StoreError> {
-        let entry = self.clock.entry(actor).unwrap_or_default();
+        let entry = self.rows.clock().entry(actor).unwrap_or_default();
         let holes = Entry::up_to(entry.top()).minus(&entry);
         let logs = holes.count() <= VOIDS_LOGGED_MAX;
         let runs = holes.iter().filter(|_| logs);
         let voids = runs.flat_map(|(start, last)| start..=last);
         let logged = voids.map(|n| (Dot { actor, n }, None)).collect();
-        let mut advance = Advance::new(&self.clock);
+        let mut advance = Advance::new(self.rows.clock());
         advance.close(actor);
-        let batch = self.step(Vec::new(), &[], advance)?;
-        self.commit(batch)?;
+        let batch = self.rows.step(Vec::new(), &[], advance)?;
+        self.closings.commit(self.rows, self.log, batch)?;
         if !logs {
             self.log.raise_floor(actor, entry.top());
         }
-        self.log_dots(logged);
+        self.log.insert_all(self.rows, logged);
         Ok(())
-    }
-
-    /// Whether an actor is dead: see `agree`. A node declares its earlier incarnations dead when
-    /// its present one has frozen them. If that node is no replica any more, it cannot repeat this, so
-    /// the freeze of any replica counts.
-    fn is_dead(&self, actor: ActorId) -> bool {
-        if actor.node == self.actor.node {
-            return actor != self.actor;
-        }
-        if self.closings.is_retired(actor) {
-            return true;
-        }
-        let is_of_replica = self.closings.replicas().contains(&actor.node);
-        self.closings.voices().any(|voice| {
-            let of_its_earlier = voice.from.node == actor.node && voice.from != actor;
-            (of_its_earlier || !is_of_replica) && voice.frozen.contains_key(&actor)
-        })
-    }
-
-    pub(crate) fn is_same_everywhere(&self, actor: ActorId) -> bool {
-        let own = self.clock.entry(actor);
-        self.closings.replicas().iter().all(|peer| {
-            let known = self.peers.clock(*peer);
-            known.is_some_and(|clock| clock.entry(actor) == own)
-        })
     }
 
     fn commit_marks(
@@ -166,10 +170,11 @@ impl Partition {
         if frozen.is_empty() && peers.is_empty() {
             return Ok(());
         }
-        self.commit(Batch {
+        let marks = Batch {
             frozen,
             peers,
-            ..self.unchanged()
-        })
+            ..self.rows.unchanged()
+        };
+        self.closings.commit(self.rows, self.log, marks)
     }
 }

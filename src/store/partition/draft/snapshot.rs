@@ -18,19 +18,23 @@ pub struct PartitionSnapshot {
 impl PartitionSnapshot {
     /// The present state of `original`; none while that is incomplete, or merges a large copy.
     pub fn of(original: &mut Partition) -> Option<Self> {
-        original.can_freeze().then_some(())?;
-        let bytes = original.committer.changes().snapshot_bytes().clone();
-        let seed = original.actor.incarnation;
-        let overlay = Arc::new(Overlay::above(original.engine.clone(), seed, Some(bytes)));
+        original.rows.can_freeze().then_some(())?;
+        let bytes = original.rows.committer().changes().snapshot_bytes().clone();
+        let seed = original.actor().incarnation;
+        let overlay = Arc::new(Overlay::above(
+            original.rows.engine().clone(),
+            seed,
+            Some(bytes),
+        ));
         if !original.breaks(InjectedFault::ReadPastSnapshots) {
-            original.committer.add_reader(&overlay);
+            original.rows.committer_mut().add_reader(&overlay);
         }
-        let copy = original.above(&overlay);
+        let copy = Box::new(original.above(&overlay, None));
         Some(Self { copy, overlay })
     }
 
     /// The result of `read`; none if the original has changed more than the snapshot could preserve.
-    pub fn read<T>(&mut self, read: impl FnOnce(&mut Partition) -> T) -> Option<T> {
-        Some(read(&mut self.copy)).filter(|_| !self.overlay.is_spoiled())
+    pub fn read<T>(&self, read: impl FnOnce(&Partition) -> T) -> Option<T> {
+        Some(read(&self.copy)).filter(|_| !self.overlay.is_spoiled())
     }
 }

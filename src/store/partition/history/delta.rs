@@ -6,9 +6,9 @@ use bytes::Bytes;
 use netdb_core::clock::{Clock, DotSet};
 use netdb_core::object::Row;
 
+use super::History;
 use crate::exchange::{Cover, Delta, Digest, RangeDelete};
 use crate::injected_fault::InjectedFault;
-use crate::partition::Partition;
 use crate::partition::table::{is_oversized, row_bytes};
 
 /// The reply to a digest.
@@ -27,16 +27,7 @@ pub enum DeltaAnswer {
     Full,
 }
 
-impl Partition {
-    /// Asks a peer for everything that this replica lacks.
-    pub fn digest(&self) -> Digest {
-        Digest {
-            partition: self.id,
-            asker: self.actor,
-            clock: self.clock.clone(),
-        }
-    }
-
+impl History<'_> {
     /// The data that the peer lacks, up to the size limit, from one snapshot of clock, rows and log
     /// (R7).
     ///
@@ -44,13 +35,13 @@ impl Partition {
     /// ordered by their smallest missing dot, and the peer's next digest serves as the cursor. Rows
     /// that would tell the peer nothing new are left out, their dots are not: see `frontier`.
     pub fn delta(&self, digest: &Digest) -> DeltaAnswer {
-        if digest.partition != self.id {
+        if digest.partition != self.rows.id() {
             return DeltaAnswer::Nothing;
         }
-        if self.is_arriving() {
+        if self.rows.is_arriving() {
             return DeltaAnswer::Unsure;
         }
-        let missing = self.clock.minus(&digest.clock);
+        let missing = self.rows.clock().minus(&digest.clock);
         if missing.is_empty() {
             return self.nothing(false);
         }
@@ -59,8 +50,8 @@ impl Partition {
         }
         if !self.log.reaches(&missing) {
             #[cfg(any(test, feature = "testing"))]
-            if self.breaks(InjectedFault::ForgottenDotsAreVoid) {
-                return self.all_void(digest, missing);
+            if self.rows.breaks(InjectedFault::ForgottenDotsAreVoid) {
+                return self.rows.all_void(digest, missing);
             }
             return DeltaAnswer::Full;
         }
@@ -88,7 +79,7 @@ impl Partition {
 
     /// The reply when there is nothing to send.
     fn nothing(&self, left_out: bool) -> DeltaAnswer {
-        if left_out || self.is_rebuilding() {
+        if left_out || self.rows.is_rebuilding() {
             DeltaAnswer::Unsure
         } else {
             DeltaAnswer::Nothing
@@ -102,7 +93,7 @@ impl Partition {
         let row = if knows {
             Ok(None)
         } else {
-            self.row(key).map(Some)
+            self.rows.row(key).map(Some)
         };
         let bytes = |row: &Option<Row>| row_bytes(key, row.as_ref().unwrap_or(&Row::default()));
         let fits = |row: &Option<Row>| row.as_ref().is_none_or(|row| !is_oversized(key, row));
@@ -115,7 +106,7 @@ impl Partition {
             return;
         };
         let bytes = bytes(&row);
-        if !chunk.covers.is_empty() && chunk.bytes + bytes > self.options.delta_bytes {
+        if !chunk.covers.is_empty() && chunk.bytes + bytes > self.rows.options().delta_bytes {
             chunk.more = true;
             return;
         }
@@ -123,7 +114,7 @@ impl Partition {
         chunk.bytes += bytes;
         let dots = self.log.dots_of(key);
         let lacking = dots.filter(|&dot| !digest.clock.contains(dot));
-        let dots = if self.breaks(InjectedFault::DeltaSplitsKey) {
+        let dots = if self.rows.breaks(InjectedFault::DeltaSplitsKey) {
             lacking.take(1).collect()
         } else {
             lacking.collect()
@@ -139,15 +130,15 @@ impl Partition {
     /// Whether every actor that `clock` has closed is closed here too. If not, the peer may treat
     /// dots as void that took effect here.
     fn closed_alike(&self, clock: &Clock) -> bool {
-        let unlike = clock.entries_unlike(&self.clock);
+        let unlike = clock.entries_unlike(self.rows.clock());
         let mut closed = unlike.filter(|(_, entry)| entry.is_closed());
-        closed.all(|(actor, _)| self.clock.is_closed(actor))
+        closed.all(|(actor, _)| self.rows.clock().is_closed(actor))
     }
 
     fn close(&self, mut chunk: Chunk<'_>, digest: &Digest) -> DeltaAnswer {
         // A void sent early could destroy a version whose successor has not arrived yet (R18).
         let last = !chunk.more && !chunk.left_out;
-        let now = last || self.breaks(InjectedFault::VoidDotsFirst);
+        let now = last || self.rows.breaks(InjectedFault::VoidDotsFirst);
         if now && !chunk.voids.is_empty() {
             chunk.covers.push(Cover {
                 key: None,
@@ -158,16 +149,16 @@ impl Partition {
             return self.nothing(chunk.left_out);
         }
         let delta = Delta {
-            partition: self.id,
+            partition: self.rows.id(),
             to: digest.asker,
-            base: self.clock.base_vector(),
+            base: self.rows.clock().base_vector(),
             rows: chunk.rows,
             covers: chunk.covers,
             // Tells the peer that the delta is not everything.
-            more: chunk.more || chunk.left_out || self.is_rebuilding(),
+            more: chunk.more || chunk.left_out || self.rows.is_rebuilding(),
         };
         #[cfg(any(test, feature = "testing"))]
-        let delta = self.with_false_claims(delta, digest, last);
+        let delta = self.rows.with_false_claims(delta, digest, last);
         DeltaAnswer::Delta(delta)
     }
 }

@@ -1,21 +1,20 @@
 //! The last writes here, which other replicas may still lack.
 
+use super::History;
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, DotSet, Entry, RunSet};
 use netdb_core::object::value_row;
-
-use crate::partition::Partition;
 
 /// How many of the last writes of each actor may still be on their way to other replicas. Fewer
 /// writes happen within the second after which replicas compare their data.
 const UNSPREAD_MAX: u64 = 256;
 
-impl Partition {
+impl History<'_> {
     /// All dots of the actors of which other replicas may still lack writes.
     pub fn of_recent_writers(&self) -> DotSet {
         let mut dots = DotSet::new();
         for actor in self.log.actors().chain(self.unlogged_writers()) {
-            let entry = self.clock.entry(actor).unwrap_or_default();
+            let entry = self.rows.clock().entry(actor).unwrap_or_default();
             dots.insert_runs(actor, &entry.minus(&Entry::default()));
         }
         dots
@@ -24,7 +23,7 @@ impl Partition {
     /// The actors of which a replica may lack writes that the log does not have, as after a start.
     fn unlogged_writers(&self) -> Vec<ActorId> {
         // All replicas had the writes of an actor before it was closed.
-        let is_open = |actor: &ActorId| !self.clock.is_closed(*actor);
+        let is_open = |actor: &ActorId| !self.rows.clock().is_closed(*actor);
         let all = || self.log.floor().iter().map(|(actor, _)| actor);
         match self.log.unspread() {
             Some(actors) => actors.iter().copied().filter(is_open).collect(),
@@ -36,7 +35,7 @@ impl Partition {
     fn unlogged(&self) -> DotSet {
         let mut dots = DotSet::new();
         for actor in self.unlogged_writers() {
-            let entry = self.clock.entry(actor).unwrap_or_default();
+            let entry = self.rows.clock().entry(actor).unwrap_or_default();
             let (floor, mut runs) = (self.log.floor().get(actor), RunSet::default());
             for (start, last) in entry.runs().take_while(|(start, _)| *start <= floor) {
                 runs.insert_run(start, last.min(floor));
@@ -55,8 +54,13 @@ impl Partition {
             return dots;
         }
         let row = value_row(key.clone());
-        let has_value = || self.versions(&row).is_ok_and(|found| !found.is_empty());
-        let is_more = (self.has_collections() || self.log.has_elements()) && !has_value();
+        let has_value = || {
+            self.rows
+                .versions(&row)
+                .is_ok_and(|found| !found.is_empty())
+        };
+        let is_more =
+            (self.rows.table().totals().collections > 0 || self.log.has_elements()) && !has_value();
         let others = is_more.then(|| self.log.newest_of(key, UNSPREAD_MAX));
         let own = self.log.dots_of(&row);
         dots.join(&own.chain(others.into_iter().flatten()).collect());

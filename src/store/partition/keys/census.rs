@@ -10,10 +10,11 @@ use netdb_core::clock::ActorId;
 use netdb_core::object::{Name, Namespace};
 use netdb_core::placement::PartitionId;
 
+use super::Keys;
 use crate::engine::{Piece, Reader};
 use crate::error::StoreError;
 use crate::maps::RowSample;
-use crate::partition::Partition;
+use crate::partition::rows::Rows;
 use crate::weights::{CollectionShape, ElementMix, VERSION_FOOTPRINT, Weights};
 
 /// A count of the weights of all rows in a snapshot of a partition.
@@ -58,17 +59,25 @@ impl WeightCensus {
         self.after = rows.pop().map(|(last, _)| last).or(self.after.take());
         Ok(is_done)
     }
+
+    /// The weights of a finished census replace those that the stored sums lack, if the census is of
+    /// this opening. The next commit stores them.
+    pub(crate) fn apply_to(&self, rows: &mut Rows) {
+        if self.of == (rows.id(), rows.actor()) {
+            (rows.table_mut().weights_mut()).complete(&self.then, &self.counted);
+        }
+    }
 }
 
-impl Partition {
+impl Keys<'_> {
     /// What each namespace of the partition counts towards `maxmemory`.
     pub fn weights(&self) -> &Weights {
-        &self.table.totals().weights
+        &self.rows.table().totals().weights
     }
 
     /// About how many bytes the partition's rows would take in memory.
     pub fn footprint(&self) -> u64 {
-        let totals = self.table.totals();
+        let totals = self.rows.table().totals();
         totals.bytes + totals.dots_live * VERSION_FOOTPRINT
     }
 
@@ -81,8 +90,10 @@ impl Partition {
         count: usize,
     ) -> Result<RowSample, StoreError> {
         // Rows in memory are found several times as quickly as entries of the index.
-        let is_dense = self.share(namespace).keys >= self.table.totals().rows / 4;
-        if let Some((mut names, next)) = is_dense.then(|| self.table.sample(from, count)).flatten()
+        let is_dense = self.share(namespace).keys >= self.rows.table().totals().rows / 4;
+        if let Some((mut names, next)) = is_dense
+            .then(|| self.rows.table().sample(from, count))
+            .flatten()
         {
             names.retain(|name| {
                 Namespace::of_row(name) == namespace
@@ -97,19 +108,15 @@ impl Partition {
     /// Begins to weigh all rows, for a partition whose stored sums lack the weights.
     pub fn census(&self) -> Result<WeightCensus, StoreError> {
         Ok(WeightCensus {
-            of: (self.id, self.actor),
-            snapshot: self.table.told(self.engine.snapshot(self.id))?,
+            of: (self.rows.id(), self.rows.actor()),
+            snapshot: self
+                .rows
+                .table()
+                .told(self.rows.engine().snapshot(self.rows.id()))?,
             then: self.weights().clone(),
             counted: Weights::default(),
             after: None,
             collection: Default::default(),
         })
-    }
-
-    /// Takes the result of a finished census of this opening. The next commit stores it.
-    pub fn adopt_census(&mut self, census: &WeightCensus) {
-        if census.of == (self.id, self.actor) {
-            (self.table.weights_mut()).complete(&census.then, &census.counted);
-        }
     }
 }

@@ -9,10 +9,10 @@ use netdb_core::object::{
     element_row, end_row, key_of, last_beside,
 };
 
+use super::Keys;
 use crate::StoreError;
 use crate::elements::CollectionStats;
 use crate::engine::{LONG_NAMES_BYTES_MAX, long_bytes};
-use crate::partition::Partition;
 use crate::partition::table::ExpiredRows;
 
 /// What a client sees under a key. Only concurrent writes can give a key both a value and elements,
@@ -44,7 +44,7 @@ pub struct PageSize {
     pub bytes: usize,
 }
 
-impl Partition {
+impl Keys<'_> {
     /// What clients see under `key` at `wall_ms`, if anything.
     ///
     /// # Errors
@@ -62,7 +62,7 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn value_of(&self, key: &[u8], wall_ms: u64) -> Result<Option<Version>, StoreError> {
-        self.read(&borrowed_value_row(key), wall_ms)
+        self.rows.read(&borrowed_value_row(key), wall_ms)
     }
 
     /// The kind of elements that clients would see under `key` if it had no value. Costs nothing
@@ -89,7 +89,7 @@ impl Partition {
 
     /// Whether any key of the partition has elements.
     pub fn has_collections(&self) -> bool {
-        self.table.totals().collections > 0
+        self.rows.table().totals().collections > 0
     }
 
     /// Count and fingerprint of the elements of one kind under `key`. Expired elements count until
@@ -102,11 +102,12 @@ impl Partition {
         kind: CollectionKind,
         key: &[u8],
     ) -> Result<CollectionStats, StoreError> {
-        self.check_readable()?;
-        if self.table.may_have(kind)? {
+        self.rows.check_readable()?;
+        if self.rows.table().may_have(kind)? {
             kind.with_collection(key, |name| {
-                let stored = self.table.elements(name)?;
+                let stored = self.rows.table().elements(name)?;
                 let rows = self
+                    .rows
                     .survivors_of(name)
                     .map_or(stored.rows, |left| left.count());
                 Ok(CollectionStats { rows, ..stored })
@@ -122,8 +123,8 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn seen_of_elements(&self, kind: CollectionKind, key: &[u8]) -> Result<u64, StoreError> {
-        self.check_readable()?;
-        self.table.seen_of(&kind.collection(key))
+        self.rows.check_readable()?;
+        self.rows.table().seen_of(&kind.collection(key))
     }
 
     /// The expiry of the elements of `key`, as of `wall_ms`.
@@ -131,11 +132,11 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn expiry(&self, key: &[u8], wall_ms: u64) -> Result<Expiry, StoreError> {
-        self.check_readable()?;
-        let end = if self.table.holds_nothing_else() {
+        self.rows.check_readable()?;
+        let end = if self.rows.table().holds_nothing_else() {
             None
         } else {
-            self.find(&end_row(key))?
+            self.rows.find(&end_row(key))?
         };
         let of_key = end.map(|row| row.versions.expiry_at(wall_ms));
         Ok(Expiry {
@@ -160,8 +161,8 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn has_end(&self, key: &[u8]) -> Result<bool, StoreError> {
-        let may_have = self.is_arriving() || !self.table.holds_nothing_else();
-        Ok(may_have && !self.row(&end_row(key))?.versions.is_empty())
+        let may_have = self.rows.is_arriving() || !self.rows.table().holds_nothing_else();
+        Ok(may_have && !self.rows.row(&end_row(key))?.versions.is_empty())
     }
 
     /// Whether `key` has elements of this kind that have not expired.
@@ -175,7 +176,7 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<bool, StoreError> {
         // Without a kept count, a search for one element is shorter than a walk through all.
-        if expiry.gone_before_ms > 0 && !kind.is_ordered() && self.is_arriving() {
+        if expiry.gone_before_ms > 0 && !kind.is_ordered() && self.rows.is_arriving() {
             return Ok(!self
                 .shown_names(&kind.collection(key), 0, 1, expiry)?
                 .is_empty());
@@ -247,7 +248,7 @@ impl Partition {
         row: &[u8],
         expiry: &Expiry,
     ) -> Result<Option<Version>, StoreError> {
-        let versions = self.read_row(row)?.versions;
+        let versions = self.rows.read_row(row)?.versions;
         let is_plain =
             CollectionKind::ordered_of(collection).is_none() && expiry.gone_before_ms == 0;
         Ok(if is_plain {
@@ -318,7 +319,9 @@ impl Partition {
             _ => None,
         };
         if self.shows_all(collection, expiry)? {
-            let rows = self.row_names(collection, Some(&before_hash(collection, from)), count)?;
+            let rows =
+                self.rows
+                    .row_names(collection, Some(&before_hash(collection, from)), count)?;
             return Ok(rows.iter().filter_map(element_of).collect());
         }
         let (mut names, mut bytes) = (Vec::new(), 0);
@@ -346,14 +349,14 @@ impl Partition {
             let view = self.ordered(kind, &key_of(collection), expiry)?;
             let mut gone = Vec::new();
             for row in view.rows_written_in(0..expiry.gone_before_ms, count)? {
-                if !shows(&self.versions(&row)?, expiry) {
+                if !shows(&self.rows.versions(&row)?, expiry) {
                     gone.push(row);
                 }
             }
             // The order index lacks only claimed elements, so without claims no scan of the rows is
             // needed.
             if gone.len() == count
-                || self.table.tally()?.claims == 0
+                || self.rows.table().tally()?.claims == 0
                 || kind == CollectionKind::Stream
             {
                 return Ok(gone);
@@ -378,7 +381,7 @@ impl Partition {
         if let (Some(rows), Some(Name::Element { hash, .. })) =
             (expired, gone.first().map(|row| Name::of(row)))
         {
-            self.table.keep_expired_rows(
+            self.rows.table().keep_expired_rows(
                 collection,
                 ExpiredRows {
                     first_hash: hash,

@@ -2,13 +2,13 @@
 
 use netdb_core::object::{CollectionKind, Expiry};
 
+use super::Keys;
 use crate::StoreError;
-use crate::partition::Partition;
 
-impl Partition {
+impl Keys<'_> {
     /// Whether a field of any hash has an expiry time.
     pub fn has_expiring_fields(&self) -> Result<bool, StoreError> {
-        Ok(self.table.has_field_ends()? && self.table.look_for_field_ends()?)
+        Ok(self.rows.table().has_field_ends()? && self.rows.table().look_for_field_ends()?)
     }
 
     /// How many elements of `key` have expired by themselves and still have their rows. Costs
@@ -23,8 +23,10 @@ impl Partition {
         expiry: &Expiry,
     ) -> Result<u64, StoreError> {
         let wall_ms = expiry.fields_at_ms;
-        if kind == CollectionKind::Hash && self.table.may_have_ended_fields(wall_ms)? {
-            self.table.ended_fields(&kind.collection(key), wall_ms)
+        if kind == CollectionKind::Hash && self.rows.table().may_have_ended_fields(wall_ms)? {
+            self.rows
+                .table()
+                .ended_fields(&kind.collection(key), wall_ms)
         } else {
             Ok(0)
         }
@@ -36,20 +38,21 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn next_field_end(&self, key: &[u8], wall_ms: u64) -> Result<Option<u64>, StoreError> {
-        self.check_readable()?;
-        self.table
+        self.rows.check_readable()?;
+        self.rows
+            .table()
             .next_field_end(&CollectionKind::Hash.collection(key), wall_ms)
     }
 
     /// Whether every row of a collection is visible.
-    pub(crate) fn shows_all(&self, collection: &[u8], expiry: &Expiry) -> Result<bool, StoreError> {
+    pub(super) fn shows_all(&self, collection: &[u8], expiry: &Expiry) -> Result<bool, StoreError> {
         let wall_ms = expiry.fields_at_ms;
         let has_no_expired = expiry.gone_before_ms == 0
             || self
                 .expired_rows(collection, expiry.gone_before_ms)?
                 .is_some_and(|of| of.count == 0);
         Ok(has_no_expired
-            && (!self.table.may_have_ended_fields(wall_ms)?
-                || self.table.ended_fields(collection, wall_ms)? == 0))
+            && (!self.rows.table().may_have_ended_fields(wall_ms)?
+                || self.rows.table().ended_fields(collection, wall_ms)? == 0))
     }
 }

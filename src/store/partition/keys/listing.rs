@@ -8,10 +8,11 @@ use netdb_core::object::{
     BEHIND_OTHERS, CollectionKind, Expiry, Name, Namespace, key_of, shared_key_of, value_prefix,
 };
 
+use super::Keys;
 use crate::StoreError;
-use crate::partition::{EXPIRE_KEYS_MAX, Partition};
+use crate::partition::options::EXPIRE_KEYS_MAX;
 
-impl Partition {
+impl Keys<'_> {
     /// The next `count` values and collections, from `from_hash` on, in the order of the hashes of
     /// their keys. Entries that share the last one's [cursor](netdb_core::object::last_beside) are
     /// added. Fewer than `count` if no more exist.
@@ -21,8 +22,8 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn keys_from(&self, from_hash: u64, count: usize) -> Result<Vec<(u64, Bytes)>, StoreError> {
-        self.check_readable()?;
-        self.table.by_hash(from_hash, count)
+        self.rows.check_readable()?;
+        self.rows.table().by_hash(from_hash, count)
     }
 
     /// The next `count` keys after `after` that begin with `prefix` and may have a value or
@@ -38,13 +39,16 @@ impl Partition {
         after: Option<&[u8]>,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        self.check_readable()?;
+        self.rows.check_readable()?;
         let mut names = self.value_names(prefix, after, count)?;
         for kind in CollectionKind::ALL {
-            if self.table.may_have(kind)? {
+            if self.rows.table().may_have(kind)? {
                 let after = after.map(|after| kind.collection(after));
                 let prefix = kind.prefix(prefix);
-                let found = self.table.collections(&prefix, after.as_deref(), count)?;
+                let found = self
+                    .rows
+                    .table()
+                    .collections(&prefix, after.as_deref(), count)?;
                 names.extend(found.iter().map(shared_key_of));
             }
         }
@@ -60,7 +64,10 @@ impl Partition {
     ) -> Result<BTreeSet<Bytes>, StoreError> {
         let prefix = value_prefix(prefix);
         let after = after.map(value_prefix);
-        let found = self.table.by_name(&prefix, after.as_deref(), count)?;
+        let found = self
+            .rows
+            .table()
+            .by_name(&prefix, after.as_deref(), count)?;
         let is_value = |name: &Bytes| Name::of(name) == Name::Value;
         let others = found.iter().filter(|name| !is_value(name)).count();
         let is_all = found.len() < count;
@@ -69,28 +76,13 @@ impl Partition {
         if others > 0 && !is_all {
             // The rows that are not values sort between the keys that begin with NUL and all other
             // keys, so the listing continues after those rows.
-            let rest = self.table.by_name(&prefix, Some(BEHIND_OTHERS), count)?;
+            let rest = self
+                .rows
+                .table()
+                .by_name(&prefix, Some(BEHIND_OTHERS), count)?;
             keys.extend(rest.iter().map(shared_key_of));
         }
         Ok(keys)
-    }
-
-    /// The next `count` row names after `after`, or the first ones, that begin with `prefix`, in
-    /// ascending order. Fewer if no more exist, or if they [fill a read](crate::engine::fill_a_read).
-    ///
-    /// # Errors
-    /// [`StoreError::Unreadable`].
-    pub fn row_names(
-        &self,
-        prefix: &[u8],
-        after: Option<&[u8]>,
-        count: usize,
-    ) -> Result<Vec<Bytes>, StoreError> {
-        self.check_readable()?;
-        match self.survivors_of(prefix) {
-            Some(left) => Ok(left.names(after, count)),
-            None => self.table.some_by_name(prefix, after, count),
-        }
     }
 
     /// Number of keys of a namespace that have a value or elements at `wall_ms`. A key that has
@@ -103,15 +95,15 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn key_count(&self, namespace: Namespace, wall_ms: u64) -> Result<u64, StoreError> {
-        self.check_readable()?;
+        self.rows.check_readable()?;
         let mut ended = self.count_hidden(namespace)?;
-        if let Some(left) = self.survivors().filter(|left| left.count() == 0)
+        if let Some(left) = self.rows.survivors().filter(|left| left.count() == 0)
             && Namespace::of_row(left.collection()) == namespace
         {
-            ended += u64::from(self.table.elements(left.collection())?.rows > 0);
+            ended += u64::from(self.rows.table().elements(left.collection())?.rows > 0);
         }
         let mut seen = BTreeSet::new();
-        for row in self.table.ending(0, wall_ms, EXPIRE_KEYS_MAX)? {
+        for row in self.rows.table().ending(0, wall_ms, EXPIRE_KEYS_MAX)? {
             ended += match Name::of(&row) {
                 _ if Namespace::of_row(&row) != namespace => 0,
                 Name::Value => u64::from(!self.has_something(&row, wall_ms)?),
@@ -124,7 +116,7 @@ impl Partition {
 
     /// Whether listing keys reads their rows: some may have expired, or are not those of values.
     pub fn lists_by_rows(&self) -> bool {
-        !self.table.is_plain() || self.survivors().is_some()
+        !self.rows.table().is_plain() || self.rows.survivors().is_some()
     }
 
     /// Whether clients see anything at `wall_ms` under a key that [`names`](Self::names) returned.
@@ -149,7 +141,7 @@ impl Partition {
             let expiry = self.expiry(&key, wall_ms)?;
             return self.has_elements(kind, &key, &expiry);
         }
-        Ok(self.row(listed)?.versions.value_at(wall_ms).is_some())
+        Ok(self.rows.row(listed)?.versions.value_at(wall_ms).is_some())
     }
 
     /// How many collections of a namespace have only claimed elements, as far as the first
@@ -159,7 +151,7 @@ impl Partition {
             return Ok(0);
         }
         let mut hidden = BTreeSet::new();
-        let claimed = self.table.claimed(u64::MAX, EXPIRE_KEYS_MAX)?;
+        let claimed = self.rows.table().claimed(u64::MAX, EXPIRE_KEYS_MAX)?;
         for (_, row) in &claimed {
             if let Some(kind) = CollectionKind::ordered_of(row)
                 && Namespace::of_row(row) == namespace
@@ -182,5 +174,14 @@ impl Partition {
             ended += u64::from(is_there && !self.has_elements(kind, &key, &expiry)?);
         }
         Ok(ended)
+    }
+
+    /// Whether a version may expire between these times. Before the first expiry, the answer takes no read.
+    pub fn may_expire_between(&self, from_ms: u64, until_ms: u64) -> bool {
+        !self
+            .rows
+            .table()
+            .ending(from_ms, until_ms, 1)
+            .is_ok_and(|rows| rows.is_empty())
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use netdb_core::object::{Namespace, last_beside};
 
-use crate::partition::Partition;
+use super::Keys;
 use crate::{KeyCounts, StoreError};
 
 /// Most entries of an index that one page reads to find those of its namespace: some milliseconds
@@ -15,16 +15,16 @@ const EXAMINED_MAX: usize = 10_000;
 /// Values and collections with their hashes, and the hash from which more may follow.
 type Hashed = (Vec<(u64, Bytes)>, Option<u64>);
 
-impl Partition {
+impl Keys<'_> {
     /// How much a namespace holds, including what has expired and is not removed yet.
     pub fn share(&self, namespace: Namespace) -> KeyCounts {
-        self.table.totals().share(namespace)
+        self.rows.table().totals().share(namespace)
     }
 
     /// The key counts of the first namespace and of every other namespace that is not empty.
     pub fn shares(&self) -> impl Iterator<Item = (Namespace, KeyCounts)> {
         let plain = (Namespace::PLAIN, self.share(Namespace::PLAIN));
-        std::iter::once(plain).chain(self.table.totals().prefixed.iter())
+        std::iter::once(plain).chain(self.rows.table().totals().prefixed.iter())
     }
 
     /// The value in a row, even if this copy is incomplete.
@@ -32,7 +32,11 @@ impl Partition {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn value_so_far(&self, row: &[u8]) -> Result<Option<Bytes>, StoreError> {
-        Ok(self.versions(row)?.value_at(0).map(|shown| shown.value))
+        Ok(self
+            .rows
+            .versions(row)?
+            .value_at(0)
+            .map(|shown| shown.value))
     }
 
     /// Like [`names`](Self::names), in the namespace of `prefix` only.
@@ -67,11 +71,11 @@ impl Partition {
         from: u64,
         count: usize,
     ) -> Result<Hashed, StoreError> {
-        self.check_readable()?;
+        self.rows.check_readable()?;
         let size = |keys: u64| usize::try_from(keys).unwrap_or(usize::MAX);
         let (own, all) = (
             size(self.share(namespace).keys),
-            size(self.table.totals().keys),
+            size(self.rows.table().totals().keys),
         );
         let Some(needed) = count.saturating_mul(all).checked_div(own) else {
             return Ok((Vec::new(), None));
@@ -101,7 +105,9 @@ impl Partition {
     /// The entries at the first `count` hashes of `keys` from `from` on, and the last of these
     /// hashes if there are more.
     fn entries_of(&self, keys: &[Bytes], from: u64, count: usize) -> Result<Hashed, StoreError> {
-        let hashes = keys.iter().map(|key| self.options.keyspace.hash(key));
+        let hashes = keys
+            .iter()
+            .map(|key| self.rows.options().keyspace.hash(key));
         let hashes: BTreeSet<u64> = hashes.filter(|hash| *hash >= from).collect();
         let (mut found, mut last) = (BTreeSet::new(), None);
         for &hash in hashes.iter().take(count) {

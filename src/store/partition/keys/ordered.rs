@@ -1,16 +1,16 @@
 //! The elements of lists and sorted sets in their order, and open claims.
 
-use std::hash::{Hash, Hasher};
 use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 use netdb_core::clock::ActorId;
-use netdb_core::object::{CollectionKind, Expiry, PositionStamp, Score, Ticket, key_of};
-use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
+use netdb_core::object::{CollectionKind, Expiry, Score, Ticket, key_of};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::Keys;
+use crate::StoreError;
 use crate::order::{OrderIndex, OrderTree};
-use crate::partition::Partition;
-use crate::{InjectedFault, StoreError};
+use crate::partition::rows::Rows;
 
 /// The most cached rows that a search by value scans under the lock: some tens of milliseconds.
 const SWEPT_ROWS_MAX: u64 = 2 << 20;
@@ -25,7 +25,7 @@ const HOLDERS_MAX: usize = 8;
 /// The visible elements of a list or a sorted set, by their *sort keys*: the position of an item,
 /// or [`Score::sort_key`]. Every read may fail with [`StoreError::Unreadable`].
 pub struct OrderedView<'a> {
-    partition: &'a Partition,
+    rows: &'a Rows,
     kind: CollectionKind,
     tree: OrderTree<'a>,
 }
@@ -33,12 +33,12 @@ pub struct OrderedView<'a> {
 impl OrderedView<'_> {
     /// The number of elements.
     pub fn count(&self) -> Result<u64, StoreError> {
-        self.partition.table.told(self.tree.count())
+        self.rows.table().told(self.tree.count())
     }
 
     /// The number of elements whose sort key is less than `key`.
     pub fn rank(&self, key: &[u8]) -> Result<u64, StoreError> {
-        self.partition.table.told(self.tree.rank(key))
+        self.rows.table().told(self.tree.rank(key))
     }
 
     /// At most `count` sort keys after the first `skip`, from the lowest or from the highest on.
@@ -61,7 +61,7 @@ impl OrderedView<'_> {
         bytes_max: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
         let keys = self.tree.some_keys(is_reversed, skip, count, bytes_max);
-        self.partition.table.told(keys)
+        self.rows.table().told(keys)
     }
 
     /// The rows of the first `count` elements that were written in a span of time, also of expired ones.
@@ -71,16 +71,13 @@ impl OrderedView<'_> {
         span: Range<u64>,
         count: usize,
     ) -> Result<Vec<Bytes>, StoreError> {
-        let keys = self
-            .partition
-            .table
-            .told(self.tree.written_in(&span, count))?;
+        let keys = self.rows.table().told(self.tree.written_in(&span, count))?;
         Ok(keys.iter().map(|key| self.row(key)).collect())
     }
 
     /// When the newest element was written, in milliseconds since the Unix epoch.
     pub fn newest_ms(&self) -> Result<u64, StoreError> {
-        self.partition.table.told(self.tree.newest_ms())
+        self.rows.table().told(self.tree.newest_ms())
     }
 
     /// The name of the row with this sort key.
@@ -95,11 +92,11 @@ impl OrderedView<'_> {
         if self.kind == CollectionKind::SortedSet {
             name = key.clone();
             let score = name.split_to(Score::BYTES.min(key.len()));
-            if !self.partition.is_arriving() {
+            if !self.rows.is_arriving() {
                 return Ok(Some((name, score)));
             }
         }
-        let versions = self.partition.versions(&self.row(key))?;
+        let versions = self.rows.versions(&self.row(key))?;
         Ok(versions.ordered_value().map(|shown| (name, shown.value)))
     }
 
@@ -115,9 +112,9 @@ impl OrderedView<'_> {
         let Some(names) = self.rows_at(is_reversed, ranks)? else {
             return Ok(true);
         };
-        let partition = self.partition;
-        let found = (partition.engine.reader()).may_hold(partition.id, &names, value, bytes_max);
-        partition.table.told(found)
+        let rows = self.rows;
+        let found = (rows.engine().reader()).may_hold(rows.id(), &names, value, bytes_max);
+        rows.table().told(found)
     }
 
     /// The sorted ranks among `ranks` whose items may have this value, found by one scan of the cached
@@ -129,7 +126,7 @@ impl OrderedView<'_> {
         value: &[u8],
         reads: u64,
     ) -> Result<Option<Vec<u64>>, StoreError> {
-        let table = &self.partition.table;
+        let table = self.rows.table();
         if table.totals().rows > SWEPT_ROWS_MAX.min(reads.saturating_mul(SWEPT_PER_READ)) {
             return Ok(None);
         }
@@ -142,9 +139,10 @@ impl OrderedView<'_> {
         let mut found = Vec::with_capacity(holders.len());
         for name in holders {
             let rank = self.rank(name.get(position_at..).unwrap_or_default())?;
-            found.push(match is_reversed {
-                true => count.saturating_sub(rank + 1),
-                false => rank,
+            found.push(if is_reversed {
+                count.saturating_sub(rank + 1)
+            } else {
+                rank
             });
         }
         found.retain(|rank| ranks.contains(rank));
@@ -164,7 +162,7 @@ impl OrderedView<'_> {
             Ok::<_, StoreError>(key.map(|key| self.row(&key)))
         };
         let ends = row_at(ranks.start)?.zip(row_at(ranks.end.saturating_sub(1))?);
-        let is_stored = self.kind == CollectionKind::List && !self.partition.is_arriving();
+        let is_stored = self.kind == CollectionKind::List && !self.rows.is_arriving();
         Ok(ends
             .filter(|_| is_stored)
             .map(|(one, other)| one.clone().min(other.clone())..=one.max(other)))
@@ -180,7 +178,7 @@ fn writer_of(actor: ActorId) -> u64 {
     xxh3_64_with_seed(&actor.node.0.to_be_bytes(), actor.incarnation)
 }
 
-impl Partition {
+impl<'a> Keys<'a> {
     /// The list or the sorted set under `key`.
     ///
     /// # Errors
@@ -190,24 +188,27 @@ impl Partition {
         kind: CollectionKind,
         key: &[u8],
         expiry: &Expiry,
-    ) -> Result<OrderedView<'_>, StoreError> {
-        self.check_readable()?;
+    ) -> Result<OrderedView<'a>, StoreError> {
+        self.rows.check_readable()?;
         let collection = kind.collection(key);
-        let index: &dyn OrderIndex = match self.survivors_of(&collection).and_then(|of| of.order())
+        let index: &dyn OrderIndex = match self
+            .rows
+            .survivors_of(&collection)
+            .and_then(|of| of.order())
         {
             Some(survivors) => survivors,
-            None => &self.table,
+            None => self.rows.table(),
         };
         let tree = OrderTree::open(index, collection, expiry.gone_before_ms);
         Ok(OrderedView {
-            partition: self,
+            rows: self.rows,
             kind,
-            tree: self.table.told(tree)?,
+            tree: self.rows.table().told(tree)?,
         })
     }
 
     /// The visible rows of a stream in the order of their names, if they are few among hidden ones.
-    pub(crate) fn few_among_hidden(
+    pub(super) fn few_among_hidden(
         &self,
         collection: &[u8],
         expiry: &Expiry,
@@ -228,41 +229,26 @@ impl Partition {
         Ok(Some(rows).filter(|rows| rows.len() as u64 == count))
     }
 
-    /// The stamp for the positions of the next write. Every write takes a new dot, and no other
-    /// replica has this actor. Consecutive stamps differ in few bytes, so positions compress well.
-    pub fn position_stamp(&self) -> PositionStamp {
-        let mut hasher = Xxh3::new();
-        self.actor.hash(&mut hasher);
-        self.drafted
-            .iter()
-            .for_each(|drafted| drafted.salt.hash(&mut hasher));
-        PositionStamp(hasher.finish().wrapping_add(self.clock.base(self.actor)))
-    }
-
-    /// Whether a test has switched this fault on.
-    pub fn breaks(&self, fault: InjectedFault) -> bool {
-        self.options.breaks(fault)
-    }
-
     /// Names this opening of the replica in the entries that it adds to streams.
-    pub fn writer(&self) -> u64 {
-        writer_of(self.actor)
+    pub fn writer_id(&self) -> u64 {
+        writer_of(self.rows.actor())
     }
 
-    /// Whether writes of a [writer](Self::writer) may be missing before the last one that is here.
+    /// Whether writes of a [writer](Self::writer_id) may be missing before the last one that is here.
     pub fn lacks_writes_of(&self, writer: u64) -> bool {
-        self.is_arriving()
+        self.rows.is_arriving()
             || self
-                .clock
+                .rows
+                .clock()
                 .holed()
                 .any(|(actor, _)| writer_of(actor) == writer)
     }
 
     /// Whether claims may hide all elements of a key. The tally counts stored rows, so it cannot tell
     /// that of the survivors of a deletion.
-    pub(crate) fn may_have_all_claimed(&self) -> Result<bool, StoreError> {
-        let tally = self.table.tally()?;
-        Ok(tally.hidden > 0 || tally.claims > 0 && self.survivors().is_some())
+    pub(super) fn may_have_all_claimed(&self) -> Result<bool, StoreError> {
+        let tally = self.rows.table().tally()?;
+        Ok(tally.hidden > 0 || tally.claims > 0 && self.rows.survivors().is_some())
     }
 
     /// Whether `key` has elements that claims hide, and shows nothing.
@@ -286,8 +272,8 @@ impl Partition {
         count: usize,
     ) -> Result<Vec<(Bytes, Ticket)>, StoreError> {
         let mut claims = Vec::new();
-        for (written_ms, row) in self.table.claimed(written_before_ms, count)? {
-            let versions = self.versions(&row)?;
+        for (written_ms, row) in self.rows.table().claimed(written_before_ms, count)? {
+            let versions = self.rows.versions(&row)?;
             let then = versions.claims().filter(|(_, at_ms)| *at_ms == written_ms);
             claims.extend(then.map(|(ticket, _)| (row.clone(), ticket)));
         }

@@ -13,6 +13,10 @@ use netdb_core::object::{Name, key_of};
 
 use self::line::ActorLog;
 pub use self::line::LOG_ROW_BYTES;
+use crate::partition::options::Options;
+use crate::partition::rows::Rows;
+use bytes::Bytes;
+use netdb_core::clock::RUNS_MAX;
 
 /// Age marks within the maximum age: a row is dropped at most an eighth of that age too late.
 const MARKS: u32 = 8;
@@ -221,5 +225,28 @@ impl DotLog {
             self.rows.remove(&actor);
         }
         result
+    }
+
+    /// Logs the new dots of a committed step, each with its key; a dot without a key is void.
+    pub(super) fn insert_all(&mut self, rows: &Rows, logged: Vec<(Dot, Option<Bytes>)>) {
+        for (dot, key) in logged {
+            #[cfg(any(test, feature = "testing"))]
+            let key = key.filter(|key| rows.logs_key_of(dot, key));
+            self.insert(dot, key.as_deref());
+        }
+        self.keep_within(rows.options());
+    }
+
+    /// Keeps the log within its limits; to be called after each step that adds to it.
+    pub(super) fn keep_within(&mut self, options: &Options) {
+        let rows_max = options.log_rows_max.clamp(2, RUNS_MAX);
+        self.bound(rows_max, options.log_bytes_max);
+    }
+
+    /// Raises the floor over `dots`, whose keys are unknown: a peer that lacks them needs a full sync.
+    pub(super) fn raise_floor_over(&mut self, dots: &DotSet) {
+        for (actor, runs) in dots.actors() {
+            self.raise_floor(actor, runs.last().unwrap_or(0));
+        }
     }
 }

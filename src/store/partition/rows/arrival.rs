@@ -7,7 +7,7 @@ use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::{EngineError, Piece, Reader};
-use crate::partition::restore::{RenamedActors, Restored};
+use crate::partition::sync::restored::{RenamedActors, Restored};
 use crate::partition::sync::shelf::{END, Shelf, Shelves, record_of};
 
 /// How to merge the staged rows.
@@ -169,5 +169,9 @@ impl Arrival {
 
     pub(crate) fn restored(&self) -> Restored {
         self.restored
+    }
+
+    pub(super) fn is_at_clock(&self) -> bool {
+        matches!(self.at, At::Clock)
     }
 }

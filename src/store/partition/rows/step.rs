@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Dot, RUNS_MAX, VersionVector};
+use netdb_core::clock::{ActorId, Dot, VersionVector};
 use netdb_core::object::{Row, Versions, key_of};
 
+use super::Rows;
 use super::arrival::Arrival;
 use super::removing::Removing;
 use crate::StoreError;
 use crate::derived::Summary;
 use crate::engine::{Batch, Unfinished};
 use crate::injected_fault::InjectedFault;
-use crate::partition::{Advance, Partition};
+use crate::partition::rows::advance::Advance;
 
 /// The most residual contexts that one step strips from other rows. Nearly all rows may have one
 /// after a long time without another replica. An unneeded one does no harm until it is stripped.
@@ -21,7 +22,7 @@ const STRIPPED_MAX: usize = 1024;
 /// One step strips no further rows after so many bytes of values, because it holds all in memory.
 const STRIPPED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-impl Partition {
+impl Rows {
     /// Collects the changes of a step: `rows`, the clock entries of `advance`, and the rows whose
     /// residual context the new bases cover (PROTOCOL 1.1). `before` is the present state of the
     /// first rows, as far as the caller knows it.
@@ -38,43 +39,32 @@ impl Partition {
 
     /// Collects the changes of a step like [`step`](Self::step). Here `before` holds the rows as
     /// they are stored.
-    pub(crate) fn step_of_stored(
+    pub(super) fn step_of_stored(
         &self,
         mut rows: Vec<(Bytes, Option<Row>)>,
         before: &[&Row],
         advance: Advance<'_>,
     ) -> Result<Batch, StoreError> {
         if !self.table.totals().residuals.is_empty() {
-            self.add_stripped(&mut rows, &advance)?;
+            // The new bases may cover the residual contexts of rows outside the step.
+            let mut keys = self.residual_up_to(advance.new_bases())?;
+            for (key, _) in &rows {
+                keys.remove(key);
+            }
+            self.strip_rows(keys, &mut rows, &advance)?;
         }
         let (totals, indexes) = self.table.derive(&self.clock, &rows, before)?;
         let clock = advance.hash();
-        let entries = advance.into_entries();
-        let closed = entries.iter().filter(|(_, entry)| entry.is_closed());
-        let thawed = closed.filter(|(actor, _)| self.closings.is_frozen(*actor));
+
         Ok(Batch {
             partition: self.id,
-            frozen: thawed.map(|(actor, _)| (*actor, false)).collect(),
+
             rows,
-            entries,
+            entries: advance.into_entries(),
             indexes,
             summary: Summary { totals, clock },
             ..Batch::default()
         })
-    }
-
-    /// Strips the residual contexts that the new bases cover from rows outside the step, and
-    /// appends those rows to `rows`.
-    fn add_stripped(
-        &self,
-        rows: &mut Vec<(Bytes, Option<Row>)>,
-        advance: &Advance<'_>,
-    ) -> Result<(), StoreError> {
-        let mut keys = self.residual_up_to(advance.new_bases())?;
-        for (key, _) in &*rows {
-            keys.remove(key);
-        }
-        self.strip_rows(keys, rows, advance)
     }
 
     /// Appends the stripped rows of the first keys to `rows`. Notes if some are left for a later step.
@@ -150,7 +140,8 @@ impl Partition {
     }
 
     /// Commits rows and clock entries as one batch (R13), then applies them in memory. The caller
-    /// then logs the new dots with their keys (R9).
+    /// then logs the new dots with their keys (R9). A batch that may close an actor must be committed
+    /// through the [closings](crate::partition::dead_actors::promises::Closings::commit).
     ///
     /// On an error nothing changes in memory, and the partition refuses changes until it is opened
     /// again: the batch may still be on disk, and issuing its dot a second time would be N01
@@ -167,15 +158,6 @@ impl Partition {
         committed.inspect_err(|_| self.committer.poison())?;
         self.install(batch);
         Ok(())
-    }
-
-    /// Runs `work`, whose commits are [staged](Batch::is_staged) if `is_staging` is set. The caller
-    /// must flush the engine before it sends or confirms staged writes.
-    pub fn staging<T>(&mut self, is_staging: bool, work: impl FnOnce(&mut Self) -> T) -> T {
-        self.committer.stage(is_staging);
-        let done = work(self);
-        self.committer.stage(false);
-        done
     }
 
     /// Completes a batch that is about to be committed, and notifies the draft and the listeners.
@@ -199,44 +181,25 @@ impl Partition {
 
     /// Applies a committed batch in memory.
     pub(crate) fn install(&mut self, batch: &mut Batch) {
-        self.closings.install(batch);
         self.recovery.install(batch);
         for (name, row) in &batch.rows {
-            if row
-                .as_ref()
-                .is_some_and(|row| row.versions.expiry_at(0).gone_before_ms > 0)
-            {
+            let hides_elements = |row: &Row| row.versions.expiry_at(0).gone_before_ms > 0;
+            if row.as_ref().is_some_and(hides_elements) {
                 self.note_renewed(&key_of(name));
             }
         }
         if let Some(removing) = &mut self.removing {
             removing.follow(batch);
         }
-        if batch.entries.iter().any(|(_, entry)| entry.is_closed()) {
-            // Dots that were void to other replicas may have taken effect here.
-            self.log.forget_included();
-        }
+
         let entries = std::mem::take(&mut batch.entries);
         self.clock.install(entries, batch.summary.clock);
         self.table.install(batch);
+        if self.arrival.is_none() {
+            self.table.expect(None);
+        }
         #[cfg(any(test, feature = "testing"))]
         self.prune_dead_actors();
-    }
-
-    /// Logs the new dots of a committed step, each with its key; a dot without a key is void.
-    pub(crate) fn log_dots(&mut self, logged: Vec<(Dot, Option<Bytes>)>) {
-        for (dot, key) in logged {
-            #[cfg(any(test, feature = "testing"))]
-            let key = key.filter(|key| self.logs_key_of(dot, key));
-            self.log.insert(dot, key.as_deref());
-        }
-        self.bound_log();
-    }
-
-    /// Keeps the log within its limits; to be called after each step that adds to it.
-    pub(crate) fn bound_log(&mut self) {
-        let rows_max = self.options.log_rows_max.clamp(2, RUNS_MAX);
-        self.log.bound(rows_max, self.options.log_bytes_max);
     }
 
     /// The row to store after the step that leads to `advance` (PROTOCOL 1.1). It keeps only the

@@ -6,7 +6,7 @@
 //! the rows are merged first, step by step, and the clock last, in a batch of its own.
 //!
 //! - *A lookup of a key returns the join* of the stored row and the staged row
-//!   ([`Partition::joined`]; N40), whether the row is merged yet or not. Writes use the same join,
+//!   ([`Rows::joined`]; N40), whether the row is merged yet or not. Writes use the same join,
 //!   because a write must know everything about its key, as `frontier` requires. Joining twice
 //!   changes nothing. Lists show keys and elements as they are merged.
 //! - *Rows keep the context that the clock does not cover* (R14): a write that replaces a staged
@@ -19,17 +19,22 @@
 use std::ops::Bound;
 
 use bytes::Bytes;
-use netdb_core::clock::{ActorId, Clock, DotSet, VersionVector};
+use netdb_core::clock::{Clock, DotSet};
 use netdb_core::object::Row;
 
+use super::Rows;
 use super::arrival::{Arrival, TakenIn};
 use crate::derived::{Index, IndexChange};
+use crate::engine::Unfinished;
 use crate::engine::{Batch, Piece};
 use crate::injected_fault::InjectedFault;
-use crate::partition::restore::RenamedActors;
+use crate::partition::applied::Applied;
+use crate::partition::rows::advance::Advance;
+use crate::partition::sync::restored::RenamedActors;
 use crate::partition::sync::shelf::Shelf;
-use crate::partition::{Advance, Applied, Partition};
+use crate::partition::sync::stage::Aside;
 use crate::{Refusal, StoreError};
+use netdb_core::clock::HybridClock;
 
 /// Rows merged per step, fewer if they are long. Clients and peers wait for one step at most.
 const ROWS_MAX: usize = 256;
@@ -37,7 +42,14 @@ const ROWS_MAX: usize = 256;
 /// Rows removed per step.
 const CLEARED_MAX: usize = 1024;
 
-impl Partition {
+/// The most local rows with which another copy is merged in one batch. The merge reads each local
+/// row, because the other copy may have deleted it, and clients wait for that.
+const LOOKED_AT_ONCE: u64 = 2_048;
+
+/// About how many bytes of memory it takes to remove a row and its index entries.
+const ROW_BYTES: u64 = 256;
+
+impl Rows {
     /// Whether the rows do not match the clock: another copy is being merged in, or the rows of a
     /// deleted range or of a dropped copy are being removed.
     pub fn is_arriving(&self) -> bool {
@@ -49,7 +61,7 @@ impl Partition {
         self.arrival.is_some()
     }
 
-    /// Whether [`take_in`](Self::take_in) has anything to do.
+    /// Whether [`take_in`](crate::Partition::take_in) has anything to do.
     pub fn has_arrivals(&self) -> bool {
         self.is_arriving() || self.has_to_strip.get() || self.shelves.are_full()
     }
@@ -79,10 +91,11 @@ impl Partition {
     }
 
     /// Does the next step: merges staged rows, or removes rows that are no longer needed.
-    ///
-    /// # Errors
-    /// The engine failed. The next incarnation continues.
-    pub fn take_in(&mut self, wall_ms: u64) -> Result<TakenIn, StoreError> {
+    pub(crate) fn take_in(
+        &mut self,
+        hlc: &mut HybridClock,
+        wall_ms: u64,
+    ) -> Result<TakenIn, StoreError> {
         if self.is_clearing {
             return self.clear_some();
         }
@@ -101,9 +114,9 @@ impl Partition {
             bytes: self.options.delta_bytes,
         };
         let Some((keys, next)) = arrival.next_keys(self.engine.reader(), self.id, piece)? else {
-            return self.end_arrival();
+            return Ok(TakenIn::Some);
         };
-        self.join_rows(keys, wall_ms)?;
+        self.join_rows(keys, hlc, wall_ms)?;
         if let Some(arrival) = &mut self.arrival {
             arrival.go_on_at(next);
         }
@@ -128,7 +141,12 @@ impl Partition {
     }
 
     /// Joins the rows of `keys` with their staged rows.
-    fn join_rows(&mut self, keys: Vec<Bytes>, wall_ms: u64) -> Result<(), StoreError> {
+    fn join_rows(
+        &mut self,
+        keys: Vec<Bytes>,
+        hlc: &mut HybridClock,
+        wall_ms: u64,
+    ) -> Result<(), StoreError> {
         let Some(mut arrival) = self.arrival.take() else {
             return Ok(());
         };
@@ -140,8 +158,8 @@ impl Partition {
                 return Ok(());
             }
             let before = self.table.row(&self.clock, &key)?;
-            if let Some(hlc) = aside.versions.last_hlc() {
-                self.hlc.observe(hlc, wall_ms);
+            if let Some(last) = aside.versions.last_hlc() {
+                hlc.observe(last, wall_ms);
             }
             let after = self.join_row(&arrival, &before, &aside);
             let changed = after.clone().unwrap_or_default();
@@ -161,7 +179,7 @@ impl Partition {
     }
 
     /// The row of `key`, joined with its staged row; none if both are empty.
-    pub(crate) fn joined(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
+    pub(super) fn joined(&self, key: &[u8]) -> Result<Option<Row>, StoreError> {
         let row = self.table.row(&self.clock, key)?;
         Ok(match &self.arrival {
             Some(arrival) if !self.breaks(InjectedFault::WriteMissesArrivingRows) => {
@@ -179,36 +197,60 @@ impl Partition {
         self.strip(joined.versions, &joined.context, &Advance::new(&self.clock))
     }
 
-    /// The counter up to which all dots of `actor` are known, for every key.
-    pub(crate) fn base_of(&self, actor: ActorId) -> u64 {
-        let arrived = self.arrival.as_ref();
-        let arrived = arrived.map_or(0, |arrival| arrival.clock().base(actor));
-        self.clock.base(actor).max(arrived)
-    }
-
-    /// For each actor, the counter up to which all its dots are known, for every key.
-    pub(crate) fn bases(&self) -> VersionVector {
-        let mut bases = self.clock.base_vector();
-        if let Some(arrival) = &self.arrival {
-            bases.join(&arrival.clock().base_vector());
-        }
-        bases
-    }
-
-    /// Ends the merge by joining the staged clock. All rows must be joined already.
-    fn end_arrival(&mut self) -> Result<TakenIn, StoreError> {
-        let Some(arrival) = &self.arrival else {
-            return Ok(TakenIn::Nothing);
+    /// Ends a merge whose rows are all joined. Returns the batch that joins the staged clock, and the
+    /// merge, whose shelf must stay until that batch is committed.
+    pub(crate) fn end_arrival(&mut self) -> Result<Option<(Batch, Arrival)>, StoreError> {
+        let Some(arrival) = self.arrival.as_ref().filter(|of| of.is_at_clock()) else {
+            return Ok(None);
         };
-        let missing = arrival.clock().minus(&self.clock);
         let mut advance = Advance::new(&self.clock);
         advance.join(arrival.clock());
         let batch = self.step(Vec::new(), &[], advance)?;
-        let arrival = self.arrival.take();
-        self.commit(batch)?;
-        self.table.expect(None);
-        self.raise_floor(&missing);
-        let restored = arrival.map(|arrival| arrival.restored());
-        Ok(TakenIn::All(restored.unwrap_or_default()))
+        Ok(self.arrival.take().map(|arrival| (batch, arrival)))
+    }
+
+    /// Where to stage another copy. Copies that are too large to be merged in one batch are staged
+    /// on disk, and so are all copies if this replica has many rows.
+    pub(crate) fn aside(&mut self) -> Aside<'_> {
+        Aside {
+            memory_max: if self.table.totals().rows > LOOKED_AT_ONCE {
+                0
+            } else {
+                self.options.stage_memory_max
+            },
+            shelves: &mut self.shelves,
+            clock: &self.clock,
+        }
+    }
+
+    /// Deletes the clock and all rows. Many rows are only marked, for the next incarnation to remove.
+    pub(crate) fn clear(&mut self) -> Result<(), StoreError> {
+        let totals = self.table.totals();
+        let bytes = totals
+            .bytes
+            .saturating_add(totals.rows.saturating_mul(ROW_BYTES));
+        let is_much = bytes > self.options.stage_memory_max as u64;
+        let batch = Batch {
+            partition: self.id,
+            clear: !is_much,
+            clear_clock: is_much,
+            rebuilding: Some(true),
+            unfinished: is_much.then_some(Unfinished::Clearing),
+            ..Batch::default()
+        };
+        self.committer.poison();
+        self.engine.commit(&batch)?;
+        self.recovery.install(&batch);
+        Ok(())
+    }
+
+    /// Whether the rows belong to a dropped copy, and are being removed.
+    pub(crate) fn is_clearing(&self) -> bool {
+        self.is_clearing
+    }
+
+    /// The clock of the copy that is being merged in.
+    pub(crate) fn arriving_clock(&self) -> Option<&Clock> {
+        self.arrival.as_ref().map(Arrival::clock)
     }
 }

@@ -11,11 +11,22 @@ use netdb_core::object::{
 use netdb_core::placement::PartitionId;
 
 use crate::Refusal;
+use crate::exchange::RangeDelete;
 use crate::exchange::{Delta, Push};
 use crate::injected_fault::InjectedFault;
-use crate::partition::{ApplyError, Partition};
+use crate::partition::applied::ApplyError;
+use crate::partition::rows::Rows;
 
-impl Partition {
+/// Checks messages against the rows that they are for.
+pub(crate) struct Checker<'a> {
+    rows: &'a Rows,
+}
+
+impl<'a> Checker<'a> {
+    pub(crate) fn of(rows: &'a Rows) -> Self {
+        Self { rows }
+    }
+
     /// Checks a delta and returns which key each of its dots wrote.
     ///
     /// A row needs covers and covers need their row, each once. A row without its covers is N34;
@@ -82,7 +93,7 @@ impl Partition {
     fn check_absent(&self, key: &Bytes, dots: &DotSet) -> Result<(), ApplyError> {
         self.check_key(key)?;
         for dot in dots.dots() {
-            if !self.clock.contains(dot) && !self.row_includes(key, dot)? {
+            if !self.rows.clock().contains(dot) && !self.rows.row_includes(key, dot)? {
                 return Err(Refusal::CoversMismatch.into());
             }
         }
@@ -97,18 +108,18 @@ impl Partition {
         to: ActorId,
         breaking: &[InjectedFault],
     ) -> Result<(), Refusal> {
-        if partition != self.id {
+        if partition != self.rows.id() {
             return Err(Refusal::WrongPartition);
         }
-        let looks = !breaking.iter().any(|&rule| self.breaks(rule));
-        if looks && to != self.actor {
+        let looks = !breaking.iter().any(|&rule| self.rows.breaks(rule));
+        if looks && to != self.rows.actor() {
             return Err(Refusal::Stale);
         }
         Ok(())
     }
 
     pub(crate) fn check_push(&self, push: &Push) -> Result<(), Refusal> {
-        if push.partition != self.id {
+        if push.partition != self.rows.id() {
             return Err(Refusal::WrongPartition);
         }
         self.check_key(&push.key)?;
@@ -130,14 +141,14 @@ impl Partition {
 
     /// Checks that `clock` has no dots of this actor that were never issued.
     pub(crate) fn check_clock(&self, clock: &Clock) -> Result<(), Refusal> {
-        self.check_issued(clock.top(self.actor))
+        self.check_issued(clock.top(self.rows.actor()))
     }
 
     fn check_key(&self, key: &Bytes) -> Result<(), Refusal> {
         if key.len() > ROW_NAME_BYTES_MAX {
             return Err(Refusal::TooLong);
         }
-        if self.options.keyspace.partition_of_row(key) != self.id {
+        if self.rows.options().keyspace.partition_of_row(key) != self.rows.id() {
             return Err(Refusal::ForeignKey);
         }
         Ok(())
@@ -163,28 +174,43 @@ impl Partition {
         if !(1..=COUNTER_MAX).contains(&dot.n) {
             return Err(Refusal::BadCounter);
         }
-        if dot.actor == self.actor && dot.n > self.clock.base(self.actor) {
+        if dot.actor == self.rows.actor() && dot.n > self.rows.clock().base(self.rows.actor()) {
             return Err(Refusal::ForgedDot);
         }
         Ok(())
     }
 
     fn check_context(&self, context: &VersionVector) -> Result<(), Refusal> {
-        self.check_issued(context.get(self.actor))
+        self.check_issued(context.get(self.rows.actor()))
     }
 
     /// Checks the live dots of a piece of a full sync.
     pub(crate) fn check_live(&self, live: &DotSet) -> Result<(), Refusal> {
-        let mut own = live.actors().filter(|(actor, _)| *actor == self.actor);
+        let mut own = live
+            .actors()
+            .filter(|(actor, _)| *actor == self.rows.actor());
         own.try_for_each(|(_, runs)| self.check_issued(runs.last().unwrap_or(0)))
     }
 
     /// Checks that this actor has issued its dots up to `n`.
     fn check_issued(&self, n: u64) -> Result<(), Refusal> {
-        if n > self.clock.base(self.actor) {
+        if n > self.rows.clock().base(self.rows.actor()) {
             return Err(Refusal::ForgedDot);
         }
         Ok(())
+    }
+
+    pub(crate) fn check_range(&self, deletion: &RangeDelete) -> Result<(), Refusal> {
+        if deletion.partition != self.rows.id() {
+            return Err(Refusal::WrongPartition);
+        }
+        let range = &deletion.range;
+        let mut ends = range.until.iter().chain([&range.after]);
+        if ends.any(|name| name.len() > ROW_NAME_BYTES_MAX) {
+            return Err(Refusal::TooLong);
+        }
+        self.check_dot(deletion.dot)?;
+        self.check_clock(&deletion.clock)
     }
 }
 

@@ -15,7 +15,7 @@ use crate::StoreError;
 use crate::engine::{self, EngineError, Reader, long_bytes};
 use crate::exchange::{FullEnd, FullRequest, FullRows};
 use crate::injected_fault::InjectedFault;
-use crate::partition::Partition;
+use crate::partition::rows::Rows;
 use crate::partition::table::row_bytes;
 
 /// The most live dots in one piece, unless a single row has more: about 30 KiB, and few enough rows
@@ -87,6 +87,35 @@ struct FullSyncPiece {
 }
 
 impl FullSource {
+    /// Takes the snapshot that answers `request` (R7, R16): the clock, every row with a live dot
+    /// that the peer lacks or with a residual context, and the set of all live dots.
+    ///
+    /// `session` is a random number that identifies this sync.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`]: the engine is closed.
+    pub fn of(copy: &Rows, request: &FullRequest, session: u64) -> Result<Self, StoreError> {
+        let rows = copy.table().told(copy.engine().snapshot(copy.id()))?;
+        Ok(Self {
+            end: FullEnd {
+                partition: copy.id(),
+                to: request.asker,
+                session,
+                rows_total: 0,
+                live_total: 0,
+                clock: copy.clock().clone(),
+                vouches: !copy.is_rebuilding(),
+            },
+            rows,
+            asked: request.clock.clone(),
+            piece_bytes: copy.options().delta_bytes,
+            limited: copy.breaks(InjectedFault::LiveSetOfDigestOnly),
+            pieces: 1,
+            begins: BTreeMap::from([(0, None)]),
+            is_read: false,
+        })
+    }
+
     /// The piece `sequence`, or the end after the last piece. None for a piece whose predecessor
     /// was not asked for yet, after the end, and for an old piece whose start is forgotten.
     ///
@@ -181,40 +210,5 @@ impl FullSyncPiece {
         sent.is_some_and(overflows)
             || self.live.count() >= LIVE_PER_PIECE
             || self.read >= bytes_max.saturating_mul(READ_PER_SENT)
-    }
-}
-
-impl Partition {
-    /// Takes the snapshot that answers `request` (R7, R16): the clock, every row with a live dot
-    /// that the peer lacks or with a residual context, and the set of all live dots.
-    ///
-    /// `session` is a random number that identifies this sync.
-    ///
-    /// # Errors
-    /// [`StoreError::Unreadable`]: the engine is closed.
-    pub fn full_source(
-        &self,
-        request: &FullRequest,
-        session: u64,
-    ) -> Result<FullSource, StoreError> {
-        let rows = self.table.told(self.engine.snapshot(self.id))?;
-        Ok(FullSource {
-            end: FullEnd {
-                partition: self.id,
-                to: request.asker,
-                session,
-                rows_total: 0,
-                live_total: 0,
-                clock: self.clock.clone(),
-                vouches: !self.is_rebuilding(),
-            },
-            rows,
-            asked: request.clock.clone(),
-            piece_bytes: self.options.delta_bytes,
-            limited: self.breaks(InjectedFault::LiveSetOfDigestOnly),
-            pieces: 1,
-            begins: BTreeMap::from([(0, None)]),
-            is_read: false,
-        })
     }
 }

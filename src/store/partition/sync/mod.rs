@@ -2,5 +2,6 @@
 
 pub(super) mod check;
 pub(super) mod full_source;
+pub(super) mod restored;
 pub(super) mod shelf;
 pub(super) mod stage;

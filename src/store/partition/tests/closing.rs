@@ -24,7 +24,7 @@ fn talk(replicas: &mut [&mut Replica]) {
         let digest = replicas[from].partition.digest();
         let (node, closing) = (
             replicas[from].node,
-            replicas[from].partition.closing_answer(),
+            replicas[from].partition.dead_actors().closing_answer(),
         );
         for (to, replica) in replicas.iter_mut().enumerate() {
             if to != from {
@@ -66,7 +66,10 @@ fn a_residual_context_of_a_lost_write_goes() {
         assert_eq!(replica.values("k0"), ["c1"]);
     }
     heal(&mut [&mut a, &mut b, &mut c]);
-    assert_eq!(a.partition.sync_hash(), c.partition.sync_hash());
+    assert_eq!(
+        a.partition.dead_actors().sync_hash(),
+        c.partition.dead_actors().sync_hash()
+    );
 }
 
 /// A hole: B has A2, and no replica has A1.

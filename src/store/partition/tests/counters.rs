@@ -26,7 +26,7 @@ impl Replica {
     }
 
     fn shown_at(&self, wall_ms: u64) -> Option<String> {
-        let version = self.partition.read(b"counter", wall_ms).unwrap()?;
+        let version = self.partition.rows().read(b"counter", wall_ms).unwrap()?;
         Some(String::from_utf8(version.value.to_vec()).unwrap())
     }
 
@@ -217,21 +217,27 @@ fn a_counter_that_has_ended_is_deleted() {
     let later = NOON_MS + 10 + MAX_DRIFT_MS;
     assert_eq!(
         a.partition
+            .keys()
             .key_count(Namespace::PLAIN, NOON_MS + 9)
             .unwrap(),
         1
     );
     assert_eq!(
         a.partition
+            .keys()
             .key_count(Namespace::PLAIN, NOON_MS + 10)
             .unwrap(),
         0
     );
     assert_eq!(a.shown_at(NOON_MS + 10), None);
-    assert_eq!(a.partition.end_counters(later - 1).unwrap(), []);
-    let _ = a.partition.expire(later, &mut Vec::new()).unwrap();
+    assert_eq!(a.partition.expirer().end_counters(later - 1).unwrap(), []);
+    let _ = a
+        .partition
+        .expirer()
+        .expire(later, &mut Vec::new())
+        .unwrap();
     assert_eq!(a.partition.stats().dots_live, 3);
-    let deletes = a.partition.end_counters(later).unwrap();
+    let deletes = a.partition.expirer().end_counters(later).unwrap();
     let [delete] = &deletes[..] else {
         panic!("{deletes:?}");
     };
@@ -268,13 +274,15 @@ fn a_counter_has_so_many_parts_and_no_more() {
         gone_before_ms: 0,
         amount: Decimal::from(1),
     };
-    let refused = (a.partition).write(key.clone(), add.clone(), None, NOON_MS);
+    let refused = (a.partition)
+        .writer()
+        .write(key.clone(), add.clone(), None, NOON_MS);
     assert!(matches!(refused, Err(StoreError::TooManySums)));
     a.put("counter", "7");
     a.add(1);
     a.assert_shows(8);
     a.put("counter", "text");
-    let refused = a.partition.write(key, add, None, NOON_MS);
+    let refused = a.partition.writer().write(key, add, None, NOON_MS);
     assert!(matches!(refused, Err(StoreError::NoNumber)));
 }
 
@@ -310,6 +318,7 @@ fn counters_that_were_prolonged_do_not_keep_other_keys_from_being_removed() {
             Write::End { expire_at_ms: None },
         ] {
             a.partition
+                .writer()
                 .write(n.to_string().into(), write, None, NOON_MS)
                 .unwrap();
         }
@@ -317,7 +326,7 @@ fn counters_that_were_prolonged_do_not_keep_other_keys_from_being_removed() {
     a.write("short-lived", put(NOON_MS + 20), None).unwrap();
     let (later, mut removed) = (NOON_MS + 20 + MAX_DRIFT_MS, Vec::new());
     for _ in 0..3 {
-        let _ = a.partition.expire(later, &mut removed).unwrap();
+        let _ = a.partition.expirer().expire(later, &mut removed).unwrap();
     }
     assert_eq!(removed, ["short-lived"]);
 }

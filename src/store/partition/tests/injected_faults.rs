@@ -7,8 +7,11 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, Dot, DotSet, Entry, VersionVector};
 use netdb_core::object::{Object, Row, Version, Versions};
 
+use super::dead_actors::promises::Closings;
+use super::merge::merge;
 use super::writer::issue::Planned;
 use super::{Advance, Options, Partition};
+use super::{DeadActors, Rows};
 use crate::engine::Batch;
 use crate::exchange::{Cover, Delta, Digest};
 use crate::injected_fault::InjectedFault;
@@ -174,13 +177,41 @@ pub(super) fn reused(actor: ActorId, options: &Options, clock: &Clock) -> ActorI
 }
 
 impl Partition {
+    /// N33: applies the rows of a piece at once.
+    pub(super) fn apply_before_end(&mut self, rows: &[(Bytes, Row)]) {
+        if !self.rows.breaks(InjectedFault::FullSyncRowsBeforeEnd) {
+            return;
+        }
+        for (key, row) in rows {
+            let mut advance = Advance::new(self.rows.clock());
+            let mut logged = Vec::new();
+            for dot in row.versions.dots() {
+                if advance.add(dot) {
+                    logged.push((dot, Some(key.clone())));
+                }
+            }
+            let remote = row.filled(&Versions::new(), |_| 0);
+            let Ok(row) = self.rows.row(key) else {
+                return;
+            };
+            let merged = merge(&self.rows, &row, &remote);
+            let stripped = self.rows.strip(merged.versions, &merged.context, &advance);
+            let batch = self.rows.step(vec![(key.clone(), stripped)], &[], advance);
+            if batch.and_then(|batch| self.rows.commit(batch)).is_ok() {
+                self.log.insert_all(&self.rows, logged);
+            }
+        }
+    }
+}
+
+impl Rows {
     /// N02: counts all dots in a push's context as seen, whatever key they wrote.
     pub(super) fn with_claimed_context(
         &self,
         mut dots: BTreeMap<Dot, Option<Bytes>>,
         context: &VersionVector,
     ) -> BTreeMap<Dot, Option<Bytes>> {
-        if self.options.breaks(InjectedFault::PushClaimsItsContext) {
+        if self.breaks(InjectedFault::PushClaimsItsContext) {
             for (actor, n) in context.iter() {
                 for n in 1..=n {
                     dots.entry(Dot { actor, n }).or_insert(None);
@@ -196,7 +227,7 @@ impl Partition {
         advance: &mut Advance<'_>,
         context: Option<&VersionVector>,
     ) {
-        if self.options.breaks(InjectedFault::ClientContextEntersClock) {
+        if self.breaks(InjectedFault::ClientContextEntersClock) {
             for (actor, n) in context.into_iter().flat_map(VersionVector::iter) {
                 advance.add(Dot { actor, n });
             }
@@ -206,12 +237,12 @@ impl Partition {
     /// N08: drops the versions that lose by timestamp. N26: takes the dot that comes next for one
     /// that was here before the message, and so for deleted.
     pub(super) fn merged_wrongly(&self, local: &Row, mut merged: Object) -> Object {
-        if self.options.breaks(InjectedFault::MergeClockBeforeRows) {
-            let is_known = |dot: Dot| dot.n <= self.clock.base(dot.actor) + 1;
+        if self.breaks(InjectedFault::MergeClockBeforeRows) {
+            let is_known = |dot: Dot| dot.n <= self.clock().base(dot.actor) + 1;
             let versions = &mut merged.versions;
             versions.retain(|dot, _| local.versions.contains(dot) || !is_known(dot));
         }
-        if self.options.breaks(InjectedFault::MergeDropsLosers) {
+        if self.breaks(InjectedFault::MergeDropsLosers) {
             let versions = merged.versions.iter();
             let winner = versions.max_by_key(|&(dot, version)| (version.hlc, dot));
             let winner = winner.map(|(dot, _)| dot);
@@ -223,13 +254,75 @@ impl Partition {
     /// N09: false for dots that are not live here, as if no peer would ask for their keys.
     pub(super) fn logs_key_of(&self, dot: Dot, key: &[u8]) -> bool {
         let is_live = || self.row(key).is_ok_and(|row| row.versions.contains(dot));
-        !self.options.breaks(InjectedFault::LogLiveDotsOnly) || is_live()
+        !self.breaks(InjectedFault::LogLiveDotsOnly) || is_live()
     }
 
     /// N20: treats the last known write of each actor as proof of all earlier ones.
     pub(super) fn fill_up_to_maximum(&self, context: &mut VersionVector) {
-        if self.options.breaks(InjectedFault::FillUpToMaximum) {
+        if self.breaks(InjectedFault::FillUpToMaximum) {
             context.join(&self.tops());
+        }
+    }
+
+    fn tops(&self) -> VersionVector {
+        let entries = self.clock().entries();
+        entries.map(|(actor, entry)| (actor, entry.top())).collect()
+    }
+
+    /// N14: makes the clock durable before the rows. An error shows again when these follow.
+    pub(super) fn commit_clock_before(&self, batch: &Batch) {
+        if self.breaks(InjectedFault::CommitClockBeforeRows) {
+            let mut clock = self.unchanged();
+            clock.entries.clone_from(&batch.entries);
+            clock.summary.clock = batch.summary.clock;
+            let _ = self.engine().commit(&clock);
+        }
+    }
+
+    /// N21: removes all versions that are older than the newest expired one.
+    pub(super) fn expire_siblings(
+        &self,
+        versions: &mut Versions,
+        is_over: impl Fn(&Version) -> bool,
+    ) {
+        if self.breaks(InjectedFault::ExpiryRemovesSiblings) {
+            let last = versions.iter().map(|(_, version)| version);
+            let last = last.filter(|version| is_over(version));
+            let last = last.map(|version| version.hlc).max();
+            versions.retain(|_, version| Some(version.hlc) > last);
+        }
+    }
+
+    /// N12: removes dead actors of this node without holes or live versions from the clock.
+    pub(super) fn prune_dead_actors(&mut self) {
+        if !self.breaks(InjectedFault::PruneDeadActors) {
+            return;
+        }
+        let mut live: BTreeSet<ActorId> = BTreeSet::new();
+        let read = self.table().scan(self.clock(), |_, row| {
+            live.extend(row.versions.dots().map(|dot| dot.actor));
+        });
+        if read.is_err() {
+            return;
+        }
+        let dead: Vec<ActorId> = self
+            .clock()
+            .entries()
+            .filter(|(actor, entry)| {
+                let earlier = actor.node == self.actor().node && *actor != self.actor();
+                earlier && entry.above().is_empty() && !live.contains(actor)
+            })
+            .map(|(actor, _)| actor)
+            .collect();
+        for actor in dead {
+            self.clock_mut().set(actor, Entry::default());
+            let pruned = self.engine().commit(&Batch {
+                entries: vec![(actor, Entry::default())],
+                ..self.unchanged()
+            });
+            if pruned.is_err() {
+                self.committer_mut().poison();
+            }
         }
     }
 
@@ -239,7 +332,7 @@ impl Partition {
         dots: impl Iterator<Item = Dot>,
         writes: &mut [Planned<'_>],
     ) {
-        if self.options.breaks(InjectedFault::DeleteClaimsUnseenWrites)
+        if self.breaks(InjectedFault::DeleteClaimsUnseenWrites)
             && writes.len() > 1
             && (dots.zip(&*writes)).all(|(dot, write)| !write.kept.contains(dot))
         {
@@ -249,60 +342,12 @@ impl Partition {
         }
     }
 
-    fn tops(&self) -> VersionVector {
-        let entries = self.clock.entries();
-        entries.map(|(actor, entry)| (actor, entry.top())).collect()
-    }
-
-    /// N12: removes dead actors of this node without holes or live versions from the clock.
-    pub(super) fn prune_dead_actors(&mut self) {
-        if !self.options.breaks(InjectedFault::PruneDeadActors) {
-            return;
-        }
-        let mut live: BTreeSet<ActorId> = BTreeSet::new();
-        let read = self.table.scan(&self.clock, |_, row| {
-            live.extend(row.versions.dots().map(|dot| dot.actor));
-        });
-        if read.is_err() {
-            return;
-        }
-        let dead: Vec<ActorId> = self
-            .clock
-            .entries()
-            .filter(|(actor, entry)| {
-                let earlier = actor.node == self.actor.node && *actor != self.actor;
-                earlier && entry.above().is_empty() && !live.contains(actor)
-            })
-            .map(|(actor, _)| actor)
-            .collect();
-        for actor in dead {
-            self.clock.set(actor, Entry::default());
-            let pruned = self.engine.commit(&Batch {
-                entries: vec![(actor, Entry::default())],
-                ..self.unchanged()
-            });
-            if pruned.is_err() {
-                self.committer.poison();
-            }
-        }
-    }
-
-    /// N14: makes the clock durable before the rows. An error shows again when these follow.
-    pub(super) fn commit_clock_before(&self, batch: &Batch) {
-        if self.options.breaks(InjectedFault::CommitClockBeforeRows) {
-            let mut clock = self.unchanged();
-            clock.entries.clone_from(&batch.entries);
-            clock.summary.clock = batch.summary.clock;
-            let _ = self.engine.commit(&clock);
-        }
-    }
-
     /// N10: declares forgotten dots void when a peer asks for them.
     pub(super) fn all_void(&self, digest: &Digest, missing: DotSet) -> DeltaAnswer {
         DeltaAnswer::Delta(Delta {
-            partition: self.id,
+            partition: self.id(),
             to: digest.asker,
-            base: self.clock.base_vector(),
+            base: self.clock().base_vector(),
             rows: Vec::new(),
             covers: vec![Cover {
                 key: None,
@@ -321,15 +366,15 @@ impl Partition {
         digest: &Digest,
         is_last: bool,
     ) -> Delta {
-        if self.options.breaks(InjectedFault::DeltaCoversWholeClock) {
+        if self.breaks(InjectedFault::DeltaCoversWholeClock) {
             self.claim_clock(&mut delta, &digest.clock);
         }
-        if self.options.breaks(InjectedFault::AcceptStaleWholeClock) && is_last {
+        if self.breaks(InjectedFault::AcceptStaleWholeClock) && is_last {
             self.claim_clock(&mut delta, &Clock::new());
         }
-        if self.options.breaks(InjectedFault::DeltaOfTwoSnapshots) {
-            let next = self.clock.base(self.actor).saturating_add(1);
-            delta.base.raise(self.actor, next);
+        if self.breaks(InjectedFault::DeltaOfTwoSnapshots) {
+            let next = self.clock().base(self.actor()).saturating_add(1);
+            delta.base.raise(self.actor(), next);
         }
         delta
     }
@@ -341,7 +386,7 @@ impl Partition {
                 covered.add(dot);
             }
         }
-        let rest = self.clock.minus(&covered);
+        let rest = self.clock().minus(&covered);
         if !rest.is_empty() {
             delta.covers.push(Cover {
                 key: None,
@@ -351,58 +396,23 @@ impl Partition {
     }
 
     /// N17: also seals dead actors as soon as all replicas are known to hold the same dots.
-    pub(super) fn with_unfrozen_dead(&self, mut agreed: Vec<ActorId>) -> Vec<ActorId> {
-        if self.options.breaks(InjectedFault::CloseWithoutFreeze) {
-            let known = self.clock.entries().map(|(actor, _)| actor);
-            let candidates = self.interest().into_iter().chain(known);
+    pub(super) fn with_unfrozen_dead(
+        &self,
+        known: DeadActors<'_>,
+        closings: &Closings,
+        mut agreed: Vec<ActorId>,
+    ) -> Vec<ActorId> {
+        if self.breaks(InjectedFault::CloseWithoutFreeze) {
+            let all = self.clock().entries().map(|(actor, _)| actor);
+            let candidates = known.interest().into_iter().chain(all);
             agreed.extend(candidates.filter(|&actor| {
-                let present = self.closings.opening_of(actor.node).unwrap_or(self.actor);
+                let present = closings.opening_of(actor.node).unwrap_or(self.actor());
                 present.node == actor.node
                     && present != actor
-                    && !self.clock.is_closed(actor)
-                    && self.is_same_everywhere(actor)
+                    && !self.clock().is_closed(actor)
+                    && known.is_same_everywhere(actor)
             }));
         }
         agreed
-    }
-
-    /// N21: removes all versions that are older than the newest expired one.
-    pub(super) fn expire_siblings(
-        &self,
-        versions: &mut Versions,
-        is_over: impl Fn(&Version) -> bool,
-    ) {
-        if self.options.breaks(InjectedFault::ExpiryRemovesSiblings) {
-            let last = versions.iter().map(|(_, version)| version);
-            let last = last.filter(|version| is_over(version));
-            let last = last.map(|version| version.hlc).max();
-            versions.retain(|_, version| Some(version.hlc) > last);
-        }
-    }
-
-    /// N33: applies the rows of a piece at once.
-    pub(super) fn apply_before_end(&mut self, rows: &[(Bytes, Row)]) {
-        if !self.options.breaks(InjectedFault::FullSyncRowsBeforeEnd) {
-            return;
-        }
-        for (key, row) in rows {
-            let mut advance = Advance::new(&self.clock);
-            let mut logged = Vec::new();
-            for dot in row.versions.dots() {
-                if advance.add(dot) {
-                    logged.push((dot, Some(key.clone())));
-                }
-            }
-            let remote = row.filled(&Versions::new(), |_| 0);
-            let Ok(row) = self.row(key) else {
-                return;
-            };
-            let merged = self.merge(&row, &remote);
-            let stripped = self.strip(merged.versions, &merged.context, &advance);
-            let batch = self.step(vec![(key.clone(), stripped)], &[], advance);
-            if batch.and_then(|batch| self.commit(batch)).is_ok() {
-                self.log_dots(logged);
-            }
-        }
     }
 }

@@ -23,14 +23,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{Dot, NodeId, VersionVector};
-use netdb_core::object::{Row, Versions};
+use netdb_core::object::{Row, Version, Versions};
 use netdb_core::placement::Keyspace;
 
 use super::replicas::*;
 use super::*;
+
 use crate::InjectedFault;
 use crate::engine::{Batch, Reader, Simulated};
 use crate::exchange::{
     Closing, Delta, Digest, FullEnd, FullRequest, FullRows, NameRange, Push, RangeDelete,
 };
-use crate::verify;
+use crate::{Refusal, verify};

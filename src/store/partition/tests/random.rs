@@ -158,8 +158,8 @@ impl World {
     /// Whether a replica has a write in its clock, or in the clock of the copy that it merges.
     fn knows(&self, at: usize, dot: Dot) -> bool {
         let partition = &self.replicas[at].partition;
-        let arriving = partition.arrival.as_ref().map(Arrival::clock);
-        [Some(&partition.clock), arriving]
+        let arriving = partition.rows.arriving_clock();
+        [Some(partition.clock()), arriving]
             .iter()
             .flatten()
             .any(|clock| clock.contains(dot))
@@ -210,11 +210,11 @@ impl World {
                 let node = self.replicas[*asker].node;
                 let source = &mut self.replicas[*source].partition;
                 source.note_digest(node, &digest.clock);
-                if let DeltaAnswer::Delta(delta) = source.delta(&digest) {
+                if let DeltaAnswer::Delta(delta) = source.history().delta(&digest) {
                     self.net.push(Message::Delta(*asker, delta));
                 }
             }
-            Act::AskFull(source, _) if self.replicas[*source].partition.is_arriving() => {}
+            Act::AskFull(source, _) if self.replicas[*source].partition.rows().is_arriving() => {}
             Act::AskFull(source, asker) => {
                 let request = self.replicas[*asker].full_request();
                 let (pieces, end) = full(&self.replicas[*source], &request, session());
@@ -247,7 +247,7 @@ impl World {
             Act::Tell(from, to) => {
                 let replica = &mut self.replicas[*from];
                 let (node, digest) = (replica.node, replica.partition.digest());
-                let closing = replica.partition.closing_answer();
+                let closing = replica.partition.dead_actors().closing_answer();
                 let partition = &mut self.replicas[*to].partition;
                 partition.note_opening(node, digest.asker);
                 partition.note_digest(node, &digest.clock);
@@ -421,14 +421,23 @@ impl World {
         }
         for one in &self.replicas {
             for other in &self.replicas {
-                let arriving = [one, other].map(|replica| replica.partition.is_arriving());
-                if one.partition.hash() == other.partition.hash() && arriving == [false; 2] {
+                let arriving = [one, other].map(|replica| replica.partition.rows().is_arriving());
+                if one.partition.clock().hash() == other.partition.clock().hash()
+                    && arriving == [false; 2]
+                {
                     let live = |replica: &Replica| {
-                        KEYS.map(|key| replica.partition.object(key.as_bytes()).unwrap().versions)
+                        KEYS.map(|key| {
+                            replica
+                                .partition
+                                .rows()
+                                .object(key.as_bytes())
+                                .unwrap()
+                                .versions
+                        })
                     };
                     assert_eq!(live(one), live(other), "S9");
                     let (one, other) = (&one.partition, &other.partition);
-                    assert_eq!(one.fingerprint(), other.fingerprint());
+                    assert_eq!(one.rows().fingerprint(), other.rows().fingerprint());
                 }
             }
         }
@@ -460,7 +469,7 @@ impl World {
     fn check_rows(&self, at: usize) {
         let partition = &self.replicas[at].partition;
         for (key, name) in KEYS.iter().enumerate() {
-            let object = partition.object(name.as_bytes()).unwrap();
+            let object = partition.rows().object(name.as_bytes()).unwrap();
             let includes = self.includes(at, key);
             for dot in object.versions.dots() {
                 assert!(self.knows(at, dot), "S2");
@@ -506,7 +515,7 @@ fn check_derived(replica: &Replica) {
     assert_eq!(stored, sorted, "R13: the disk holds the rows");
     assert_eq!(loaded.clock, clock, "R13: the disk holds the clock");
     let verified = verify(&*replica.disk, PartitionId(0), replica.options.keyspace).unwrap();
-    assert_eq!(verified, *partition.table.totals());
+    assert_eq!(verified, *partition.rows.table().totals());
     let stats = partition.stats();
     let live: usize = rows.iter().map(|(_, row)| row.versions.len()).sum();
     let residual = rows.iter().filter(|(_, row)| !row.residual.is_empty());
@@ -553,7 +562,7 @@ fn check_heals(mut world: World) {
     for replica in &world.replicas {
         let stats = replica.partition.stats();
         assert_eq!((stats.holes, stats.residual_rows, stats.frozen), (0, 0, 0));
-        assert!(replica.partition.table.is_plain());
+        assert!(replica.partition.rows.table().is_plain());
         let aside = place_of(PartitionId(0));
         assert_eq!(replica.disk.rows(aside, None, ALL).unwrap(), []);
     }
@@ -581,10 +590,13 @@ fn seen(replica: &Replica) -> impl PartialEq + std::fmt::Debug + use<> {
         asker,
         clock: Clock::new(),
     };
-    let objects = KEYS.map(|key| partition.object(key.as_bytes()).unwrap());
-    let listed = partition.keys_from(0, 10).unwrap();
-    let named = partition.names(b"k", None, 10).unwrap();
-    let said = (partition.sync_hash(), partition.delta(&all));
+    let objects = KEYS.map(|key| partition.rows().object(key.as_bytes()).unwrap());
+    let listed = partition.keys().keys_from(0, 10).unwrap();
+    let named = partition.keys().names(b"k", None, 10).unwrap();
+    let said = (
+        partition.dead_actors().sync_hash(),
+        partition.history().delta(&all),
+    );
     (replica.state(), stats, objects, listed, named, said)
 }
 

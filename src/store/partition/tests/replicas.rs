@@ -12,11 +12,11 @@ use netdb_core::object::{Row, Versions};
 use netdb_core::placement::Keyspace;
 
 use super::*;
-use crate::InjectedFault;
 use crate::engine::{Piece, Reader, Simulated};
 use crate::exchange::{
     Delta, Digest, FullEnd, FullRequest, FullRows, NameRange, Push, RangeDelete,
 };
+use crate::{InjectedFault, Refusal};
 
 /// The wall clock of tests that do not depend on it, in milliseconds.
 pub const NOON_MS: u64 = 43_200_000;
@@ -133,11 +133,18 @@ impl Replica {
         context: Option<&VersionVector>,
     ) -> Option<Push> {
         let key = Bytes::from_static(key.as_bytes());
-        self.partition.write(key, op, context, NOON_MS).unwrap()
+        self.partition
+            .writer()
+            .write(key, op, context, NOON_MS)
+            .unwrap()
     }
 
     pub fn token(&self, key: &str) -> VersionVector {
-        self.partition.object(key.as_bytes()).unwrap().context
+        self.partition
+            .rows()
+            .object(key.as_bytes())
+            .unwrap()
+            .context
     }
 
     pub fn push(&mut self, push: &Push) -> Applied {
@@ -155,7 +162,7 @@ impl Replica {
     }
 
     pub fn delta_for(&self, digest: &Digest) -> Delta {
-        match self.partition.delta(digest) {
+        match self.partition.history().delta(digest) {
             DeltaAnswer::Delta(delta) => delta,
             other => panic!("expected a delta, got {other:?}"),
         }
@@ -167,7 +174,7 @@ impl Replica {
 
     /// Sends one digest to `source` and applies the reply. None if there was nothing to apply.
     pub fn ask(&mut self, source: &Replica) -> Option<Applied> {
-        match source.partition.delta(&self.partition.digest()) {
+        match source.partition.history().delta(&self.partition.digest()) {
             DeltaAnswer::Nothing | DeltaAnswer::Unsure => None,
             DeltaAnswer::Delta(delta) => Some(self.apply(delta)),
             DeltaAnswer::Range(deletion) => Some(self.apply_range(deletion)),
@@ -231,7 +238,7 @@ impl Replica {
 
     /// Completes all pending work of this replica.
     pub fn finish(&mut self) {
-        while self.partition.has_arrivals() {
+        while self.partition.rows().has_arrivals() {
             self.partition.take_in(NOON_MS).unwrap();
         }
     }
@@ -271,7 +278,7 @@ impl Replica {
 
     /// All live values of `key`, sorted.
     pub fn values(&self, key: &str) -> Vec<String> {
-        let object = self.partition.object(key.as_bytes()).unwrap();
+        let object = self.partition.rows().object(key.as_bytes()).unwrap();
         let mut values: Vec<String> = object
             .versions
             .iter()
@@ -296,7 +303,7 @@ impl Replica {
     /// Clock and rows. Checks that the cache agrees with the disk.
     pub fn state(&self) -> (Clock, Vec<(Bytes, Row)>) {
         let rows = self.disk.rows(PartitionId(0), None, ALL).unwrap();
-        for (key, cached) in self.partition.table.cached() {
+        for (key, cached) in self.partition.rows.table().cached() {
             let stored = rows.iter().find(|(name, _)| *name == key);
             assert_eq!(cached.as_ref(), stored.map(|(_, row)| row), "{key:?}");
         }
@@ -327,7 +334,7 @@ pub fn session() -> u64 {
 
 /// All pieces of a full sync, and its end.
 pub fn full(source: &Replica, request: &FullRequest, session: u64) -> (Vec<FullRows>, FullEnd) {
-    let mut source = source.partition.full_source(request, session).unwrap();
+    let mut source = FullSource::of(source.partition.rows(), request, session).unwrap();
     let mut pieces = Vec::new();
     for sequence in 0.. {
         match source.chunk(sequence).unwrap().unwrap() {
@@ -361,10 +368,13 @@ pub fn heal(replicas: &mut [&mut Replica]) {
     for pair in replicas.windows(2) {
         assert_eq!(pair[0].live(), pair[1].live(), "replicas have diverged");
         let fingerprints = [
-            pair[0].partition.fingerprint(),
-            pair[1].partition.fingerprint(),
+            pair[0].partition.rows().fingerprint(),
+            pair[1].partition.rows().fingerprint(),
         ];
         assert_eq!(fingerprints[0], fingerprints[1]);
-        assert_eq!(pair[0].partition.hash(), pair[1].partition.hash());
+        assert_eq!(
+            pair[0].partition.clock().hash(),
+            pair[1].partition.clock().hash()
+        );
     }
 }

@@ -3,7 +3,7 @@
 const TABLE: &str = include_str!("../mod.rs");
 
 /// The files that the code column may name.
-const CODE: [(&str, &str); 18] = [
+const CODE: [(&str, &str); 20] = [
     ("merge", include_str!("../merge.rs")),
     ("check", include_str!("../sync/check.rs")),
     ("agree", include_str!("../dead_actors/agree.rs")),
@@ -21,7 +21,9 @@ const CODE: [(&str, &str); 18] = [
     ("step", include_str!("../rows/step.rs")),
     ("table", include_str!("../table/mod.rs")),
     ("upkeep", include_str!("../upkeep.rs")),
-    ("write", include_str!("../writer/mod.rs")),
+    ("expiry", include_str!("../writer/expiry.rs")),
+    ("removal", include_str!("../rows/removal.rs")),
+    ("writer", include_str!("../writer/mod.rs")),
 ];
 
 /// The files that have the tests.

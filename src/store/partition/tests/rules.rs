@@ -7,7 +7,7 @@ use super::*;
 
 fn write(replica: &mut Replica, key: &'static str, op: Write) -> Result<Option<Push>, StoreError> {
     let key = Bytes::from_static(key.as_bytes());
-    replica.partition.write(key, op, None, NOON_MS)
+    replica.partition.writer().write(key, op, None, NOON_MS)
 }
 
 #[test]
@@ -57,7 +57,10 @@ fn a_context_from_nowhere_is_refused() {
     let mut context = VersionVector::new();
     context.raise(a.partition.actor(), 1);
     let key = Bytes::from_static(b"k");
-    let refused = a.partition.write(key, put("v"), Some(&context), NOON_MS);
+    let refused = a
+        .partition
+        .writer()
+        .write(key, put("v"), Some(&context), NOON_MS);
     assert!(matches!(refused, Err(StoreError::ForeignContext)));
     let mut context = VersionVector::new();
     let other = ActorId {
@@ -77,7 +80,10 @@ fn too_many_siblings_are_refused_but_never_a_write_that_replaces() {
         a.put_with("k", "v", Some(&none));
     }
     let key = Bytes::from_static(b"k");
-    let refused = a.partition.write(key, put("v"), Some(&none), NOON_MS);
+    let refused = a
+        .partition
+        .writer()
+        .write(key, put("v"), Some(&none), NOON_MS);
     assert!(matches!(refused, Err(StoreError::TooManySiblings(count)) if count == SIBLINGS_MAX));
     assert_eq!(a.partition.stats().siblings_max, SIBLINGS_MAX);
     a.put("k", "resolved");
@@ -106,9 +112,14 @@ fn more_siblings_from_peers_are_taken() {
 fn keys_and_values_have_bounds() {
     let mut a = replica(1);
     let key = Bytes::from(vec![0; ROW_NAME_BYTES_MAX]);
-    assert!(a.partition.write(key, put("v"), None, NOON_MS).is_ok());
+    assert!(
+        a.partition
+            .writer()
+            .write(key, put("v"), None, NOON_MS)
+            .is_ok()
+    );
     let key = Bytes::from(vec![0; ROW_NAME_BYTES_MAX + 1]);
-    let refused = a.partition.write(key, put("v"), None, NOON_MS);
+    let refused = a.partition.writer().write(key, put("v"), None, NOON_MS);
     assert!(matches!(refused, Err(StoreError::KeyTooLong(_))));
     let value = |length| Write::Put {
         value: Bytes::from(vec![0; length]),
@@ -133,18 +144,18 @@ fn a_row_that_fits_no_message_is_collapsed() {
     let _ = (a.push(&from_b), b.push(&from_a));
     a.put("small", "v");
     assert_eq!(a.partition.stats().oversized, 1);
-    let DeltaAnswer::Delta(delta) = a.partition.delta(&c.partition.digest()) else {
+    let DeltaAnswer::Delta(delta) = a.partition.history().delta(&c.partition.digest()) else {
         panic!("the small key is held up");
     };
     assert!(delta.more);
     c.take_delta(delta);
     assert_eq!(c.values("small"), ["v"]);
     let digest = c.partition.digest();
-    assert_eq!(a.partition.delta(&digest), DeltaAnswer::Unsure);
+    assert_eq!(a.partition.history().delta(&digest), DeltaAnswer::Unsure);
     let mut refused = VersionVector::new();
     refused.raise(from_a.dot.actor, 1);
     let key = Bytes::from_static(b"large");
-    let pushes = a.partition.collapse(10).unwrap();
+    let pushes = a.partition.writer().collapse(10).unwrap();
     assert_eq!(pushes.len(), 1);
     assert_eq!(
         pushes[0].versions.value_at(0).unwrap().hlc,
@@ -153,7 +164,10 @@ fn a_row_that_fits_no_message_is_collapsed() {
     assert_eq!(a.partition.stats().oversized, 0);
     heal(&mut [&mut a, &mut b, &mut c]);
     let none = VersionVector::new();
-    let refused = a.partition.write(key, large(), Some(&none), NOON_MS);
+    let refused = a
+        .partition
+        .writer()
+        .write(key, large(), Some(&none), NOON_MS);
     assert!(matches!(refused, Err(StoreError::RowTooLarge(_))));
 }
 
@@ -165,13 +179,29 @@ fn reads_pick_the_last_write_and_filter_what_has_ended() {
         expire_at_ms: Some(NOON_MS + 10),
     };
     write(&mut a, "k", op).unwrap();
-    assert!(a.partition.read(b"k", NOON_MS + 9).unwrap().is_some());
-    assert!(a.partition.read(b"k", NOON_MS + 10).unwrap().is_none());
+    assert!(
+        a.partition
+            .rows()
+            .read(b"k", NOON_MS + 9)
+            .unwrap()
+            .is_some()
+    );
+    assert!(
+        a.partition
+            .rows()
+            .read(b"k", NOON_MS + 10)
+            .unwrap()
+            .is_none()
+    );
     let key = Bytes::from_static(b"k");
-    let delete = a.partition.write(key, Write::Delete, None, NOON_MS + 10);
+    let delete = a
+        .partition
+        .writer()
+        .write(key, Write::Delete, None, NOON_MS + 10);
     assert_eq!(delete.unwrap(), None, "there is nothing to delete any more");
     assert_eq!(
         a.partition
+            .expirer()
             .expire(NOON_MS + 10 + MAX_DRIFT_MS, &mut Vec::new())
             .unwrap(),
         1
@@ -194,6 +224,7 @@ fn an_ended_version_above_a_gap_does_not_come_back() {
     c.take(&ends);
     assert_eq!(
         b.partition
+            .expirer()
             .expire(NOON_MS + 10 + MAX_DRIFT_MS, &mut Vec::new())
             .unwrap(),
         1
@@ -209,10 +240,13 @@ fn a_write_is_later_than_what_it_replaces_even_from_a_wrong_clock() {
     let (mut a, mut b, _) = abc();
     let key = Bytes::from_static(b"k");
     let ahead_ms = NOON_MS + 3_600_000;
-    let push = b.partition.write(key, put("ahead"), None, ahead_ms);
+    let push = b
+        .partition
+        .writer()
+        .write(key, put("ahead"), None, ahead_ms);
     a.take(&push.unwrap().unwrap());
     a.put("k", "after");
-    let version = a.partition.read(b"k", NOON_MS).unwrap().unwrap();
+    let version = a.partition.rows().read(b"k", NOON_MS).unwrap().unwrap();
     assert!(version.hlc > Hlc::at(ahead_ms));
     let other = a.put("other", "v");
     let hlc = other.versions.last_hlc().unwrap();
@@ -229,18 +263,27 @@ fn keys_are_listed_by_hash_without_deleted_ones() {
         a.put(key, "v");
     }
     a.delete("b");
-    let all = a.partition.keys_from(0, 10).unwrap();
+    let all = a.partition.keys().keys_from(0, 10).unwrap();
     assert_eq!(all.len(), 3);
     assert!(all.is_sorted());
     for (hash, key) in &all {
         assert_eq!(*hash, options().keyspace.hash(key));
     }
-    assert_eq!(a.partition.keys_from(all[1].0, 10).unwrap(), all[1..]);
-    assert_eq!(a.partition.keys_from(all[1].0, 1).unwrap(), all[1..2]);
-    assert_eq!(a.partition.names(b"", None, 10).unwrap(), ["a", "c", "d"]);
-    assert_eq!(a.partition.names(b"", Some(b"a"), 1).unwrap(), ["c"]);
-    assert_eq!(a.partition.names(b"d", None, 10).unwrap(), ["d"]);
-    assert!(a.partition.has_something(b"d", NOON_MS).unwrap());
+    assert_eq!(
+        a.partition.keys().keys_from(all[1].0, 10).unwrap(),
+        all[1..]
+    );
+    assert_eq!(
+        a.partition.keys().keys_from(all[1].0, 1).unwrap(),
+        all[1..2]
+    );
+    assert_eq!(
+        a.partition.keys().names(b"", None, 10).unwrap(),
+        ["a", "c", "d"]
+    );
+    assert_eq!(a.partition.keys().names(b"", Some(b"a"), 1).unwrap(), ["c"]);
+    assert_eq!(a.partition.keys().names(b"d", None, 10).unwrap(), ["d"]);
+    assert!(a.partition.keys().has_something(b"d", NOON_MS).unwrap());
 }
 
 /// Each start has a fresh actor, and actors that never wrote leave no trace.
@@ -267,21 +310,27 @@ fn a_full_sync_in_many_pieces_brings_everything() {
     let (mut a, mut b) = (replica_with(1, options), replica(2));
     for at in 0..300u32 {
         let key = Bytes::from(at.to_string());
-        let write = a.partition.write(key.clone(), put("value"), None, NOON_MS);
+        let write = a
+            .partition
+            .writer()
+            .write(key.clone(), put("value"), None, NOON_MS);
         write.unwrap();
         if at % 3 == 0 {
-            let delete = a.partition.write(key, Write::Delete, None, NOON_MS);
+            let delete = a
+                .partition
+                .writer()
+                .write(key, Write::Delete, None, NOON_MS);
             delete.unwrap();
         }
     }
-    let mut source = a.partition.full_source(&b.full_request(), 9).unwrap();
+    let mut source = FullSource::of(a.partition.rows(), &b.full_request(), 9).unwrap();
     assert_eq!(source.chunk(1).unwrap(), None, "one after the other");
     let first = source.chunk(0).unwrap();
     let mut sequence = 0;
     loop {
         // The snapshot does not change, and neither do pieces that are requested again.
         let key = Bytes::from(format!("{sequence} later"));
-        let write = a.partition.write(key, put("value"), None, NOON_MS);
+        let write = a.partition.writer().write(key, put("value"), None, NOON_MS);
         write.unwrap();
         assert_eq!(source.chunk(0).unwrap(), first);
         match source.chunk(sequence).unwrap().unwrap() {

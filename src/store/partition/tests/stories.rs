@@ -108,7 +108,12 @@ pub(super) fn n08_losers_of_last_write_wins_stay() {
     c.take(&winner);
     assert_eq!(c.values("k1"), ["a1", "b1"]);
     assert_eq!(
-        c.partition.read(b"k1", NOON_MS).unwrap().unwrap().value,
+        c.partition
+            .rows()
+            .read(b"k1", NOON_MS)
+            .unwrap()
+            .unwrap()
+            .value,
         "b1"
     );
     let delete = b.delete("k1").unwrap();
@@ -147,7 +152,7 @@ pub(super) fn n14_a_crash_leaves_rows_and_clock_together() {
         b.take(&push);
         b.disk.crash_losing(lost);
         b.reopen();
-        for dot in b.partition.object(b"k1").unwrap().versions.dots() {
+        for dot in b.partition.rows().object(b"k1").unwrap().versions.dots() {
             assert!(b.partition.clock().contains(dot));
         }
         heal(&mut [&mut a, &mut b]);
@@ -195,7 +200,11 @@ pub(super) fn n41_deleting_many_takes_along_only_what_was_seen() {
     c.put("k0", "c1");
     a.take(&c.put("k1", "c2"));
     let all = [b"k0", b"k1"].map(|key| (Bytes::from_static(key), Write::Delete));
-    let pushes = a.partition.write_all(all.into_iter(), NOON_MS).unwrap();
+    let pushes = a
+        .partition
+        .writer()
+        .write_all(all.into_iter(), NOON_MS)
+        .unwrap();
     assert_eq!(pushes.len(), 2);
     pushes.iter().for_each(|push| c.take(push));
     assert_eq!(
@@ -234,20 +243,29 @@ pub(super) fn n61_a_deleted_set_keeps_a_concurrent_member() {
     let set = CollectionKind::Set.collection(b"s");
     let add = |to: &mut Replica, n: u8| {
         to.partition
+            .writer()
             .write(element_row(&set, &[n]), put(""), None, NOON_MS)
             .unwrap()
             .unwrap()
     };
-    let names = |of: &Replica| of.partition.row_names(&set, None, 100).unwrap();
+    let names = |of: &Replica| of.partition.rows().row_names(&set, None, 100).unwrap();
     let shown = |of: &Replica| {
         [
             names(of).len() as u64,
             of.partition
+                .keys()
                 .elements(CollectionKind::Set, b"s")
                 .unwrap()
                 .rows,
-            of.partition.key_count(Namespace::PLAIN, NOON_MS).unwrap(),
-            of.partition.has_key(&"s".into(), NOON_MS).unwrap().into(),
+            of.partition
+                .keys()
+                .key_count(Namespace::PLAIN, NOON_MS)
+                .unwrap(),
+            of.partition
+                .keys()
+                .has_key(&"s".into(), NOON_MS)
+                .unwrap()
+                .into(),
         ]
     };
     for n in 0..50 {
@@ -264,6 +282,7 @@ pub(super) fn n61_a_deleted_set_keeps_a_concurrent_member() {
     let deletion = a.partition.delete_range(range).unwrap().unwrap();
     let last = a
         .partition
+        .writer()
         .write(first, Write::Delete, None, NOON_MS)
         .unwrap()
         .unwrap();
@@ -274,16 +293,16 @@ pub(super) fn n61_a_deleted_set_keeps_a_concurrent_member() {
     assert_eq!([shown(&a), shown(&c)], [[0; 4]; 2]);
     assert!(names(&b).contains(&concurrent.key));
     assert_eq!(shown(&b), [1; 4]);
-    let mut draft = a.partition.draft(1).unwrap();
+    let mut draft = PartitionDraft::of(&mut a.partition, 1).unwrap();
     let again = element_row(&set, &[7]);
     draft
-        .write_draft(vec![(again.clone(), put(""))], NOON_MS)
+        .write(vec![(again.clone(), put(""))], NOON_MS)
         .unwrap();
     for step in [|_: &mut Replica| (), Replica::finish] {
         step(&mut a);
-        assert!(a.partition.backs(&draft));
+        assert!(draft.is_backed_by(&a.partition));
         assert_eq!(
-            draft.row_names(&set, None, 100).unwrap(),
+            draft.copy().rows().row_names(&set, None, 100).unwrap(),
             std::slice::from_ref(&again)
         );
     }
@@ -301,6 +320,7 @@ fn a_deleted_sorted_set_shows_only_later_members_while_its_rows_are_removed() {
     let row = |member: u16| element_row(&collection, &member.to_be_bytes());
     let write = |to: &mut Replica, member: u16, write: Write| {
         to.partition
+            .writer()
             .write(row(member), write, None, NOON_MS)
             .unwrap();
     };
@@ -309,16 +329,22 @@ fn a_deleted_sorted_set_shows_only_later_members_while_its_rows_are_removed() {
         expire_at_ms: None,
     };
     let members = |of: &Partition| {
-        let view = of.ordered(KIND, b"z", &Expiry::default()).unwrap();
+        let view = of.keys().ordered(KIND, b"z", &Expiry::default()).unwrap();
         let keys = view.keys(false, 0, usize::MAX).unwrap();
         assert_eq!(view.count().unwrap(), keys.len() as u64);
         let member = |key: &Bytes| u16::from_be_bytes(*key.last_chunk().unwrap());
         Vec::from_iter(keys.iter().map(member))
     };
-    let keys = |of: &Replica| of.partition.key_count(Namespace::PLAIN, NOON_MS).unwrap();
+    let keys = |of: &Replica| {
+        of.partition
+            .keys()
+            .key_count(Namespace::PLAIN, NOON_MS)
+            .unwrap()
+    };
     (0..2_000).for_each(|member| write(&mut a, member, scored(member)));
     let first = a
         .partition
+        .rows()
         .row_names(&collection, None, 1)
         .unwrap()
         .remove(0);
@@ -329,6 +355,7 @@ fn a_deleted_sorted_set_shows_only_later_members_while_its_rows_are_removed() {
     a.partition.delete_range(range).unwrap().unwrap();
     assert_eq!(members(&a.partition).len(), 1);
     a.partition
+        .writer()
         .write(first, Write::Delete, None, NOON_MS)
         .unwrap();
     assert_eq!((members(&a.partition), keys(&a)), (vec![], 0));
@@ -341,14 +368,14 @@ fn a_deleted_sorted_set_shows_only_later_members_while_its_rows_are_removed() {
     // These fill several blocks, and half of them have rows that are not removed yet.
     let later = Vec::from_iter((1_500..2_500).rev());
     (later.iter()).for_each(|member| write(&mut a, *member, scored(2_500 - member)));
-    let mut draft = a.partition.draft(1).unwrap();
+    let mut draft = PartitionDraft::of(&mut a.partition, 1).unwrap();
     let deletion = vec![(row(later[0]), Write::Delete)];
-    draft.write_draft(deletion, NOON_MS).unwrap();
-    assert_eq!(members(&draft), later[1..]);
+    draft.write(deletion, NOON_MS).unwrap();
+    assert_eq!(members(draft.copy()), later[1..]);
 
     let remove_some = |of: &mut Replica| _ = of.partition.take_in(NOON_MS).unwrap();
     for step in [remove_some, Replica::reopen, remove_some, Replica::finish] {
-        assert!(a.partition.is_removing());
+        assert!(a.partition.rows().is_removing());
         step(&mut a);
         assert_eq!((&members(&a.partition), keys(&a)), (&later, 1));
     }
@@ -367,14 +394,14 @@ pub(super) fn n36_an_addition_leaves_what_it_is_added_to() {
             gone_before_ms: 0,
         };
         let key = Bytes::from_static(b"k0");
-        let added = a.partition.write(key, op, None, NOON_MS + 1);
+        let added = a.partition.writer().write(key, op, None, NOON_MS + 1);
         let added = added.unwrap().unwrap();
         b.take(&added);
     };
     add(10);
     add(20);
     for node in [&a, &b] {
-        let shown = node.partition.read(b"k0", NOON_MS + 2).unwrap();
+        let shown = node.partition.rows().read(b"k0", NOON_MS + 2).unwrap();
         assert_eq!(shown.unwrap().value, "35");
     }
 }
@@ -392,35 +419,58 @@ pub(super) fn n21_an_ending_version_takes_no_sibling_along() {
     };
     let ends = b
         .partition
+        .writer()
         .write(key, op, None, NOON_MS + 1)
         .unwrap()
         .unwrap();
     a.take(&ends);
     b.take(&stays);
     assert_eq!(
-        a.partition.read(b"k0", NOON_MS).unwrap().unwrap().value,
+        a.partition
+            .rows()
+            .read(b"k0", NOON_MS)
+            .unwrap()
+            .unwrap()
+            .value,
         "ends"
     );
     let later_ms = NOON_MS + 1_000;
     assert_eq!(
-        a.partition.read(b"k0", later_ms).unwrap().unwrap().value,
+        a.partition
+            .rows()
+            .read(b"k0", later_ms)
+            .unwrap()
+            .unwrap()
+            .value,
         "stays"
     );
     assert_eq!(
-        a.partition.expire(later_ms, &mut Vec::new()).unwrap(),
+        a.partition
+            .expirer()
+            .expire(later_ms, &mut Vec::new())
+            .unwrap(),
         0,
         "clocks may differ"
     );
     assert_eq!(
-        a.partition.expire(later_ms + 500, &mut Vec::new()).unwrap(),
+        a.partition
+            .expirer()
+            .expire(later_ms + 500, &mut Vec::new())
+            .unwrap(),
         1
     );
     assert_eq!(a.values("k0"), ["stays"]);
-    assert_eq!(a.partition.hash(), b.partition.hash());
-    assert_eq!(a.partition.fingerprint(), b.partition.fingerprint());
+    assert_eq!(a.partition.clock().hash(), b.partition.clock().hash());
+    assert_eq!(
+        a.partition.rows().fingerprint(),
+        b.partition.rows().fingerprint()
+    );
     assert_eq!(a.push(&ends), Applied::Duplicate, "it does not come back");
     assert_eq!(
-        b.partition.expire(later_ms + 500, &mut Vec::new()).unwrap(),
+        b.partition
+            .expirer()
+            .expire(later_ms + 500, &mut Vec::new())
+            .unwrap(),
         1
     );
     heal(&mut [&mut a, &mut b]);

@@ -68,7 +68,7 @@ pub(super) fn n10_below_the_floor_a_delta_is_no_answer() {
     a.put("k0", "a1");
     a.partition.collect(&BTreeSet::new());
     assert_eq!(a.partition.stats().log_rows, 0);
-    let answer = a.partition.delta(&b.partition.digest());
+    let answer = a.partition.history().delta(&b.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);
     heal(&mut [&mut a, &mut b]);
     assert_eq!(b.values("k0"), ["a1"]);
@@ -82,7 +82,7 @@ pub(super) fn n10_a_restart_raises_the_floor() {
     a.fsync();
     a.reopen();
     a.put("k1", "a2");
-    let answer = a.partition.delta(&b.partition.digest());
+    let answer = a.partition.history().delta(&b.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);
     heal(&mut [&mut a, &mut b]);
 }

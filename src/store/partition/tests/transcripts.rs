@@ -145,7 +145,11 @@ impl Table {
     fn write(&mut self, name: &str, key: &str, write: Write) -> String {
         let key = Bytes::copy_from_slice(key.as_bytes());
         let partition = &mut self.replica(name).partition;
-        let push = partition.write(key, write, None, NOON_MS).unwrap().unwrap();
+        let push = partition
+            .writer()
+            .write(key, write, None, NOON_MS)
+            .unwrap()
+            .unwrap();
         let by = dot(push.dot);
         let said = format!(
             "{by}: {} = {}; includes {}\n",
@@ -180,7 +184,7 @@ impl Table {
         let source = self.replica(other);
         let digest = asker.partition.digest();
         let mut told = format!("{name} → {other}: I have {}\n", clock(&digest.clock));
-        let answer = source.partition.delta(&digest);
+        let answer = source.partition.history().delta(&digest);
         let _ = match &answer {
             DeltaAnswer::Nothing | DeltaAnswer::Unsure => {
                 writeln!(told, "{other} → {name}: you lack nothing")

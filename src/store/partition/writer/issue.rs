@@ -4,15 +4,16 @@ use std::collections::BTreeSet;
 use std::mem::take;
 
 use bytes::Bytes;
-use netdb_core::clock::{COUNTER_MAX, Dot, VersionVector};
+use netdb_core::clock::{Dot, VersionVector};
 use netdb_core::object::{PAGES_MAX, Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions, pages_prefix};
 use smallvec::SmallVec;
 
+use super::Writer;
 use crate::StoreError;
 use crate::exchange::Push;
 use crate::injected_fault::InjectedFault;
+use crate::partition::rows::advance::Advance;
 use crate::partition::table::{is_oversized, row_bytes};
-use crate::partition::{Advance, Partition};
 
 /// A write that has no dot yet.
 pub(crate) struct Planned<'a> {
@@ -33,7 +34,7 @@ pub(crate) struct Planned<'a> {
 impl<'a> Planned<'a> {
     /// A write that replaces the versions that `context` covers, or all versions without a context.
     /// It is a delete if `version` is none.
-    pub(crate) fn replacing(
+    pub(super) fn replacing(
         key: Bytes,
         local: Row,
         version: Option<Version>,
@@ -57,12 +58,12 @@ impl<'a> Planned<'a> {
     }
 
     /// Whether this write replaces a string with pages.
-    pub(crate) fn drops_pages(&self) -> bool {
+    pub(super) fn drops_pages(&self) -> bool {
         self.dropped_generations().next().is_some()
     }
 }
 
-impl Partition {
+impl Writer<'_> {
     /// Adds the deletions of the pages whose heads these writes replace. Each follows the write of its
     /// head, so that a replica never shows a string whose pages are going.
     fn with_dropped_pages<'a>(
@@ -75,11 +76,11 @@ impl Partition {
             let mut pages = Vec::new();
             for generation in BTreeSet::from_iter(write.dropped_generations()) {
                 let prefix = pages_prefix(&write.key, generation);
-                pages.append(&mut self.row_names(&prefix, None, PAGES_MAX)?);
+                pages.append(&mut self.rows.row_names(&prefix, None, PAGES_MAX)?);
             }
             all.push(write);
             for page in pages {
-                let local = self.row(&page)?;
+                let local = self.rows.row(&page)?;
                 if !local.versions.is_empty() && written.insert(page.clone()) {
                     all.push(Planned::replacing(page, local, None, None));
                 }
@@ -89,7 +90,7 @@ impl Partition {
     }
 
     /// Commits writes of different keys in one step, and returns their pushes.
-    pub(crate) fn issue(&mut self, mut planned: Vec<Planned<'_>>) -> Result<Vec<Push>, StoreError> {
+    pub(super) fn issue(&mut self, mut planned: Vec<Planned<'_>>) -> Result<Vec<Push>, StoreError> {
         if planned.iter().any(Planned::drops_pages) {
             planned = self.with_dropped_pages(planned)?;
         }
@@ -100,20 +101,20 @@ impl Partition {
 
     /// Commits writes of different keys in one step, then passes each push to `spread`. This replica
     /// accepted them, so it issues their dots, once (R21). The pushes carry whole rows (R3).
-    pub(crate) fn issue_each(
+    pub(super) fn issue_each(
         &mut self,
         planned: &mut [Planned<'_>],
         mut spread: impl FnMut(Push),
     ) -> Result<(), StoreError> {
-        let Some(last) = self.dots_for(planned.len())? else {
+        let Some(last) = self.rows.dots_for(planned.len())? else {
             return Ok(());
         };
         let first = last.n + 1 - planned.len() as u64;
         let dots = || (first..).map(|n| Dot { n, ..last });
-        let mut advance = Advance::new(&self.clock);
+        let mut advance = Advance::new(self.rows.clock());
         for (dot, write) in dots().zip(&mut *planned) {
             #[cfg(any(test, feature = "testing"))]
-            self.learn_from_client(&mut advance, write.context);
+            self.rows.learn_from_client(&mut advance, write.context);
             advance.add(dot);
             if let Some(version) = write.version.take() {
                 write.kept.insert(dot, version);
@@ -122,26 +123,28 @@ impl Partition {
             write.written = self.written(dot, write, &advance);
         }
         #[cfg(any(test, feature = "testing"))]
-        self.claim_unseen_writes(dots(), planned);
+        self.rows.claim_unseen_writes(dots(), planned);
         if !advance.within_limits() {
             return Err(StoreError::ClockFull);
         }
         let mut rows = Vec::with_capacity(planned.len());
         for write in &mut *planned {
-            let row = self.strip(take(&mut write.kept), &write.written, &advance);
+            let row = self
+                .rows
+                .strip(take(&mut write.kept), &write.written, &advance);
             rows.push((take(&mut write.key), row));
         }
         let before: SmallVec<[&Row; 1]> = planned.iter().map(|write| &write.local).collect();
-        let mut batch = self.step(rows, &before, advance)?;
+        let mut batch = self.rows.step(rows, &before, advance)?;
         drop(before);
-        self.commit_but_keep_rows(&mut batch)?;
+        self.rows.commit_but_keep_rows(&mut batch)?;
         for ((dot, write), row) in dots().zip(planned).zip(batch.rows) {
             spread(self.logged(dot, row, &mut write.written));
         }
-        if self.is_alone {
+        if self.terms.is_alone {
             self.log.raise_floor(last.actor, last.n)
         } else {
-            self.bound_log()
+            self.log.keep_within(self.rows.options())
         }
         Ok(())
     }
@@ -154,53 +157,39 @@ impl Partition {
         written: &mut VersionVector,
     ) -> Push {
         let mut push = Push {
-            partition: self.id,
+            partition: self.rows.id(),
             dot,
             key,
             versions: Versions::new(),
             context: VersionVector::new(),
         };
         // Without other replicas a push only names the write.
-        if !self.is_alone {
+        if !self.terms.is_alone {
             push.versions = row.map(|row| row.versions).unwrap_or_default();
             push.context = take(written);
-            if !self.is_draft() {
+            if !self.terms.is_draft {
                 self.log.note(dot, &push.key, |_| true);
             }
         }
-        if self.breaks(InjectedFault::PushWithoutSiblings) {
+        if self.rows.breaks(InjectedFault::PushWithoutSiblings) {
             push.versions.retain(|live, _| live == dot);
         }
         push
     }
 
-    /// The last of the dots that `writes` new writes get; none for no writes.
-    pub(crate) fn dots_for(&self, writes: usize) -> Result<Option<Dot>, StoreError> {
-        let n = self.clock.base(self.actor).saturating_add(writes as u64);
-        let last = Dot {
-            actor: self.actor,
-            n,
-        };
-        if n > COUNTER_MAX {
-            Err(StoreError::ClockFull)
-        } else {
-            Ok((writes > 0).then_some(last))
-        }
-    }
-
     /// The context of a write: everything known here of all keys and of this one, and the client's
     /// context. Without other replicas no peer gets it, so it has only what the row may have to keep.
     fn written(&self, dot: Dot, write: &Planned<'_>, advance: &Advance<'_>) -> VersionVector {
-        let mut written = if self.is_alone {
+        let mut written = if self.terms.is_alone {
             VersionVector::new()
         } else {
-            self.bases()
+            self.rows.bases()
         };
         if !write.local.residual.is_empty() {
             written.join(&write.local.residual);
         }
         for known in write.local.versions.dots().chain([dot]) {
-            if !self.is_alone || !advance.implies(known.actor, known.n) {
+            if !self.terms.is_alone || !advance.implies(known.actor, known.n) {
                 written.add(known);
             }
         }
@@ -236,7 +225,7 @@ fn check_siblings(key: &Bytes, versions: &Versions, local: &Row) -> Result<(), S
 }
 
 /// The versions that `context` does not cover; none without a context.
-pub(crate) fn uncovered(versions: &Versions, context: Option<&VersionVector>) -> Versions {
+pub(super) fn uncovered(versions: &Versions, context: Option<&VersionVector>) -> Versions {
     let Some(context) = context else {
         return Versions::new();
     };

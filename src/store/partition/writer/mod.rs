@@ -1,6 +1,7 @@
 //! Writes by clients of this replica (PROTOCOL 3.1).
 
-pub(super) mod insertion;
+pub(super) mod expiry;
+mod insertion;
 pub(super) mod issue;
 
 use bytes::Bytes;
@@ -12,11 +13,16 @@ use netdb_core::object::{
 };
 use smallvec::SmallVec;
 
+use self::insertion::{add_behind, added_before};
 use super::writer::issue::{Planned, uncovered};
 use crate::StoreError;
 use crate::exchange::Push;
 use crate::injected_fault::InjectedFault;
-use crate::partition::{Advance, Partition};
+use crate::partition::dead_actors::earlier::Earlier;
+use crate::partition::log::DotLog;
+use crate::partition::rows::Rows;
+use crate::partition::rows::advance::Advance;
+use netdb_core::clock::ActorId;
 
 /// What to write to a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -138,7 +144,45 @@ impl<'a> KnownRow<'a> {
     }
 }
 
-impl Partition {
+/// What the writes of a partition depend on, beside its rows.
+#[derive(Clone, Copy)]
+pub(super) struct WriterTerms {
+    /// The partition has no other known replica, so no write is logged.
+    pub(super) is_alone: bool,
+    /// There never was another replica.
+    pub(super) is_only_copy: bool,
+    /// The partition is a draft, whose writes its original logs.
+    pub(super) is_draft: bool,
+    /// The draft writes as the actor of a Raft group.
+    pub(super) is_ahead: bool,
+}
+
+/// Makes the writes of one replica: gives them timestamps and dots, commits them, and logs them.
+pub struct Writer<'a> {
+    rows: &'a mut Rows,
+    log: &'a mut DotLog,
+    hlc: &'a mut HybridClock,
+    earlier: &'a mut Earlier,
+    terms: WriterTerms,
+}
+
+impl<'w> Writer<'w> {
+    pub(super) fn of(
+        rows: &'w mut Rows,
+        log: &'w mut DotLog,
+        hlc: &'w mut HybridClock,
+        earlier: &'w mut Earlier,
+        terms: WriterTerms,
+    ) -> Self {
+        Self {
+            rows,
+            log,
+            hlc,
+            earlier,
+            terms,
+        }
+    }
+
     /// Writes `key` and returns the push for the other replicas; none when there was nothing to
     /// delete. For a row that may have a string with pages, use [`write_knowing`](Self::write_knowing).
     ///
@@ -192,7 +236,7 @@ impl Partition {
 
     /// Writes several different keys in one step. In a draft, whose time is frozen, the `running`
     /// clock orders new elements.
-    pub(crate) fn write_step(
+    fn write_step(
         &mut self,
         writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
         wall_ms: u64,
@@ -204,7 +248,7 @@ impl Partition {
                 continue;
             };
             if let Some(running) = &mut running {
-                self.add_behind(running, &mut write);
+                add_behind(running, &mut write);
             }
             planned.push(write);
         }
@@ -225,14 +269,14 @@ impl Partition {
         wall_ms: u64,
     ) -> Result<Option<Planned<'a>>, StoreError> {
         self.check_write(&key, &op, context)?;
-        if self.is_clearing {
-            return Err(StoreError::Rebuilding(self.id));
+        if self.rows.is_clearing() {
+            return Err(StoreError::Rebuilding(self.rows.id()));
         }
         if op == Write::Delete {
-            self.check_readable()?;
+            self.rows.check_readable()?;
         }
-        invariant!(row.is_none() || self.row(&key).ok().is_none_or(|now| Some(now) == row));
-        let local = row.map_or_else(|| self.row(&key), Ok)?;
+        invariant!(row.is_none() || self.rows.row(&key).ok().is_none_or(|now| Some(now) == row));
+        let local = row.map_or_else(|| self.rows.row(&key), Ok)?;
         let versions = &local.versions;
         if op == Write::Delete
             && !deletes_missing
@@ -240,10 +284,10 @@ impl Partition {
         {
             return Ok(None);
         }
-        if op == Write::Delete && self.breaks(InjectedFault::DeleteWithoutDot) {
-            let none = Advance::new(&self.clock);
-            let batch = self.step(vec![(key, None)], &[&local], none)?;
-            return self.commit(batch).map(|()| None);
+        if op == Write::Delete && self.rows.breaks(InjectedFault::DeleteWithoutDot) {
+            let none = Advance::new(self.rows.clock());
+            let batch = self.rows.step(vec![(key, None)], &[&local], none)?;
+            return self.rows.commit(batch).map(|()| None);
         }
         // Additions and changes of a value's expiry ignore the client's context (R23).
         let context =
@@ -264,14 +308,14 @@ impl Partition {
         }
         let backdated = op
             .timestamp()
-            .filter(|_| !self.breaks(InjectedFault::PersistWhenSwept));
-        let added = self.added_before(&key, versions, &op, wall_ms);
+            .filter(|_| !self.rows.breaks(InjectedFault::PersistWhenSwept));
+        let added = added_before(&key, versions, &op, wall_ms);
         let Some(new) = self.amendment(versions, op, context, wall_ms)? else {
             return Ok(None);
         };
         // This timestamp is later than all local writes and than the replaced versions.
         let next = (self.hlc).next(wall_ms, versions.last_hlc().unwrap_or_default());
-        let shared = bundle.filter(|_| !self.breaks(InjectedFault::StampEachWrite));
+        let shared = bundle.filter(|_| !self.rows.breaks(InjectedFault::StampEachWrite));
         shared.inspect(|shared| self.hlc.observe(*shared, wall_ms));
         let version = Version {
             hlc: backdated.or(shared).unwrap_or(next),
@@ -328,9 +372,9 @@ impl Partition {
                 let alive = within.as_ref().unwrap_or(versions);
                 let amended = alive.adding(wall_ms, |actor| self.takes_over(actor), amount);
                 let mut amended = amended.ok_or(StoreError::NoNumber)?;
-                self.note_sums_left(&amended.kept);
-                if self.breaks(InjectedFault::AdditionReplacesBase) {
-                    amended.kept.retain(|dot, _| dot.actor != self.actor);
+                self.earlier.note_sums_left(self.rows, &amended.kept);
+                if self.rows.breaks(InjectedFault::AdditionReplacesBase) {
+                    amended.kept.retain(|dot, _| dot.actor != self.rows.actor());
                 }
                 amended
             }
@@ -343,7 +387,7 @@ impl Partition {
                 let alive = if is_over { &none } else { versions };
                 let amended = alive.increasing(|actor| self.takes_over(actor), amount);
                 let amended = amended.ok_or(StoreError::NoNumber)?;
-                self.note_sums_left(&amended.kept);
+                self.earlier.note_sums_left(self.rows, &amended.kept);
                 amended
             }
             Write::Claim(ticket) => {
@@ -375,8 +419,8 @@ impl Partition {
         }
         // A context with dots that this actor has not issued would cover, and so delete, its later
         // writes.
-        let own = self.clock.base(self.actor);
-        if context.is_some_and(|context| context.get(self.actor) > own) {
+        let own = self.rows.clock().base(self.rows.actor());
+        if context.is_some_and(|context| context.get(self.rows.actor()) > own) {
             return Err(StoreError::ForeignContext);
         }
         Ok(())
@@ -401,8 +445,76 @@ impl Partition {
         let covers_live = local.versions.dots().any(|dot| context.contains(dot));
         let covers_unseen = context
             .iter()
-            .filter(|&(actor, _)| !self.clock.is_closed(actor))
-            .any(|(actor, n)| n > self.base_of(actor).max(local.known(actor)));
+            .filter(|&(actor, _)| !self.rows.clock().is_closed(actor))
+            .any(|(actor, n)| n > self.rows.base_of(actor).max(local.known(actor)));
         !covers_live && !covers_unseen
+    }
+
+    /// Removes the versions of a row that `losers` covers, and leaves the others.
+    pub fn remove_versions(
+        &mut self,
+        row: Bytes,
+        losers: &VersionVector,
+        wall_ms: u64,
+    ) -> Result<Vec<Push>, StoreError> {
+        if !self
+            .rows
+            .row(&row)?
+            .versions
+            .dots()
+            .any(|dot| losers.contains(dot))
+        {
+            return Ok(Vec::new());
+        }
+        let known = KnownRow::with_context(Some(losers));
+        Ok((self.write_knowing(row, Write::Delete, known, wall_ms)?).into_vec())
+    }
+
+    /// Rewrites rows whose versions together do not fit into one message, at most `keys_max`. Each
+    /// becomes one ordinary write with the value, timestamp and expiry of the last write (PROTOCOL
+    /// 3.1). Returns the pushes for the other replicas.
+    ///
+    /// Concurrent writes of values near the size limit make such a row. Until it is collapsed,
+    /// deltas leave it out, and no full sync can be served.
+    pub fn collapse(&mut self, keys_max: usize) -> Result<Vec<Push>, StoreError> {
+        let keys = self.rows.table().oversized(keys_max)?;
+        let mut values = Vec::with_capacity(keys.len());
+        for key in keys {
+            let local = self.rows.row(&key)?;
+            let mut winner = local.versions.released().value_at(0);
+            if let Some(winner) = winner
+                .as_mut()
+                .filter(|_| local.versions.name_an_addition())
+            {
+                winner.added = local.versions.added();
+            }
+            values.push(Planned::replacing(key, local, winner, None));
+        }
+        self.issue(values)
+    }
+
+    /// Whether an addition here replaces the sum of `actor`.
+    fn takes_over(&self, actor: ActorId) -> bool {
+        let own = self.rows.actor();
+        // The Raft log orders the terms of a group, so the sums of earlier terms are final and have
+        // been applied.
+        actor == own
+            || actor.node == own.node && self.terms.is_ahead
+            || (self.earlier).takes_over(self.rows, actor, self.terms.is_only_copy)
+    }
+
+    /// Writes like [`write_all`](Self::write_all) in a draft, with timestamps of `wall_ms` however far the
+    /// hybrid clock has advanced.
+    pub(super) fn write_as_of(
+        &mut self,
+        writes: impl ExactSizeIterator<Item = (Bytes, Write)>,
+        wall_ms: u64,
+    ) -> Result<Vec<Push>, StoreError> {
+        let mut running = std::mem::take(self.hlc);
+        let pushes = self.write_step(writes, wall_ms, Some(&mut running));
+        if self.hlc.last_at(u64::MAX) < running.last_at(u64::MAX) {
+            *self.hlc = running;
+        }
+        pushes
     }
 }

@@ -215,7 +215,7 @@ impl StreamChange<'_> {
             (true, is_gone) => terms.is_forced && !is_gone,
             (false, true) => {
                 let writer = pending[0].writer;
-                !view.partition.lacks_writes_of(writer)
+                !view.keys.lacks_writes_of(writer)
                     && (idle_ms >= ARRIVAL_MS_MAX || view.head()?.has_removed(writer, id))
             }
             (false, false) => idle_ms >= terms.idle_ms,

@@ -30,7 +30,7 @@ impl StreamChange<'_> {
             return Ok(0);
         };
         let left = view
-            .partition
+            .keys
             .ordered(CollectionKind::Stream, self.key, &cut.expiry())?;
         let others_left = left.rank(ENTRIES)?;
         let hidden = view.length()? - (left.count()? - others_left);
@@ -61,25 +61,26 @@ impl StreamChange<'_> {
 
     /// The latest cut that leaves the element with this rank.
     fn cut_before(&self, rank: u64) -> Result<Option<StreamCut>, StoreError> {
-        let (view, partition) = (self.view, self.view.partition);
+        let (view, keys) = (self.view, self.view.keys);
         let Some(kept) = view.order.keys(false, rank, 1)?.pop() else {
-            return StreamCut::of_all(partition, self.key, view.now_ms);
+            return StreamCut::of_all(keys, self.key, view.now_ms);
         };
-        let written = partition.versions(&view.order.row(&kept))?.last_hlc();
+        let written = keys.rows().versions(&view.order.row(&kept))?.last_hlc();
         let before_ms = written.map_or(0, |hlc| hlc.wall_ms()).min(view.now_ms);
-        StreamCut::new(partition, self.key, before_ms)
+        StreamCut::new(keys, self.key, before_ms)
     }
 
     /// The writes that keep the `count` elements besides entries which a cut would hide. None if they are
     /// too many, or if concurrent values would have to be joined.
     fn rewritten(&self, cut: StreamCut, count: usize) -> Result<Option<Writes>, RequestError> {
-        let (view, partition) = (self.view, self.view.partition);
+        let (view, keys) = (self.view, self.view.keys);
         let groups = view.names(GROUPS, &[], REWRITTEN_MAX + 1)?;
         if count.max(groups.len()) > REWRITTEN_MAX {
             return Ok(None);
         }
         for group in groups {
-            if partition
+            if keys
+                .rows()
                 .versions(&view.order.row(&names::group(&group)))?
                 .len()
                 > 1
@@ -92,7 +93,7 @@ impl StreamChange<'_> {
             .order
             .rows_written_in(view.expiry.gone_before_ms..cut.before_ms, count)?
         {
-            let versions = partition.versions(&row)?;
+            let versions = keys.rows().versions(&row)?;
             let only = versions.ordered_value().filter(|_| versions.len() == 1);
             writes.extend(only.map(|only| (row, lasting(only.value))));
         }

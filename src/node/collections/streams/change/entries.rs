@@ -78,7 +78,7 @@ impl StreamChange<'_> {
         id: NewStreamId,
         fields: &StreamFields,
     ) -> Result<EntryName, RequestError> {
-        let writer = self.view.partition.writer();
+        let writer = self.view.keys.writer_id();
         let id = new_id(id, head.last, self.view.now_ms)?;
         let name = EntryName {
             id,

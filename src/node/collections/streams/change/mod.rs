@@ -103,7 +103,7 @@ fn planned<T>(
     plan: impl FnOnce(&mut StreamChange<'_>) -> Result<T, RequestError>,
 ) -> Planned<T> {
     let view = StreamView::open(
-        state.partition,
+        state.keys,
         state.kind,
         state.key,
         state.expiry,

@@ -115,9 +115,9 @@ fn a_restart_goes_on_with_it() {
         for _ in 0..rounds {
             let _ = c.partition.take_in(NOON_MS).unwrap();
         }
-        let was_over = !c.partition.is_arriving();
+        let was_over = !c.partition.rows().is_arriving();
         c.reopen();
-        assert_eq!(c.partition.is_arriving(), !was_over);
+        assert_eq!(c.partition.rows().is_arriving(), !was_over);
         assert_eq!(c.values("k0"), ["a"]);
         c.finish();
         assert_eq!(c.live(), a.live());
@@ -138,7 +138,7 @@ fn without_its_end_nothing_of_it_is_there() {
     begin(&mut c, &a);
     c.disk.crash_losing(1);
     c.reopen();
-    assert!(!c.partition.is_arriving());
+    assert!(!c.partition.rows().is_arriving());
     assert_eq!((c.values("k0").len(), c.values("own").len()), (0, 1));
     c.finish();
     assert_eq!(
@@ -154,11 +154,14 @@ fn nobody_learns_anything_from_it_meanwhile() {
     let mut c = small(3);
     begin(&mut c, &a);
     assert_eq!(
-        c.partition.delta(&a.partition.digest()),
+        c.partition.history().delta(&a.partition.digest()),
         DeltaAnswer::Unsure
     );
-    assert_ne!(c.partition.sync_hash(), replica(4).partition.sync_hash());
-    assert!(!c.partition.is_whole());
+    assert_ne!(
+        c.partition.dead_actors().sync_hash(),
+        replica(4).partition.dead_actors().sync_hash()
+    );
+    assert!(!c.partition.rows().is_whole());
     let (pieces, _) = full(&a, &c.full_request(), session());
     let refused = c.partition.stage(pieces[0].clone());
     assert_eq!(refused, Err(Refusal::Arriving));
@@ -174,7 +177,10 @@ fn many_residual_contexts_go_bit_by_bit() {
     a.take(&first);
     let keys: Vec<Bytes> = (0..3_000).map(|n| format!("k{n}").into()).collect();
     for key in &keys {
-        let push = a.partition.write(key.clone(), put("a"), None, NOON_MS);
+        let push = a
+            .partition
+            .writer()
+            .write(key.clone(), put("a"), None, NOON_MS);
         b.take(&push.unwrap().unwrap());
     }
     assert_eq!(b.partition.stats().residual_rows, 3_000);
@@ -195,7 +201,9 @@ fn residual_contexts_of_two_actors_all_go() {
     c.put("second", "c");
     a.pull(&c);
     for n in 0..600 {
-        let push = (a.partition).write(format!("k{n}").into(), put("a"), None, NOON_MS);
+        let push = (a.partition)
+            .writer()
+            .write(format!("k{n}").into(), put("a"), None, NOON_MS);
         b.take(&push.unwrap().unwrap());
     }
     assert_eq!(b.partition.stats().residual_rows, 600);
@@ -211,7 +219,10 @@ fn where_many_rows_are_a_copy_is_taken_in_bit_by_bit() {
     let mut c = replica(3);
     for key in 0..2_049 {
         let key = format!("own {key}").into();
-        c.partition.write(key, put("c"), None, NOON_MS).unwrap();
+        c.partition
+            .writer()
+            .write(key, put("c"), None, NOON_MS)
+            .unwrap();
     }
     begin(&mut c, &a);
     c.take_in();

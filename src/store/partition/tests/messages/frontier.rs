@@ -153,6 +153,7 @@ fn an_ended_version_comes_with_its_row() {
     b.take(&ending);
     assert_eq!(
         a.partition
+            .expirer()
             .expire(NOON_MS + MAX_DRIFT_MS, &mut Vec::new())
             .unwrap(),
         1
@@ -195,7 +196,7 @@ fn an_opening_begins_without_a_frontier() {
     c.take(&later);
     a.fsync();
     a.reopen();
-    let answer = a.partition.delta(&c.partition.digest());
+    let answer = a.partition.history().delta(&c.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);
 }
 
@@ -227,7 +228,7 @@ fn what_is_void_to_the_asker_includes_nothing() {
     z.take(&a.put("k", "void"));
     let mut void = Entry::up_to(1);
     void.close();
-    r.partition.clock.set(a.partition.actor(), void);
+    r.partition.rows.clock_mut().set(a.partition.actor(), void);
     let delta = z.delta_for(&r.partition.digest());
     assert_eq!(delta.rows.len(), 1, "not closed at Z");
     z.partition.note_digest(r.node, r.partition.clock());

@@ -149,7 +149,7 @@ fn keys_of_other_partitions() {
             .find(|key| keyspace.partition_of(key) == PartitionId(partition))
             .unwrap()
     };
-    let written = a.partition.write(key(1), put("v"), None, NOON_MS);
+    let written = a.partition.writer().write(key(1), put("v"), None, NOON_MS);
     assert!(matches!(
         written,
         Err(StoreError::WrongPartition {
@@ -160,7 +160,7 @@ fn keys_of_other_partitions() {
     // Also behind an element of a key that belongs here.
     let element = |key: Bytes| element_row(&CollectionKind::Set.collection(&key), b"member");
     let writes = [key(0), key(1)].map(|key| (element(key), put("v")));
-    let written = a.partition.write_all(writes.into_iter(), NOON_MS);
+    let written = a.partition.writer().write_all(writes.into_iter(), NOON_MS);
     assert!(matches!(written, Err(StoreError::WrongPartition { .. })));
     assert!(a.partition.clock().is_empty());
     let mut push = good_push();
@@ -277,11 +277,14 @@ fn enormous_digests_are_compared_and_no_more() {
         actor: a.partition.actor(),
         n: COUNTER_MAX,
     });
-    assert!(matches!(a.partition.delta(&digest), DeltaAnswer::Delta(_)));
+    assert!(matches!(
+        a.partition.history().delta(&digest),
+        DeltaAnswer::Delta(_)
+    ));
     digest
         .clock
         .set(a.partition.actor(), Entry::up_to(COUNTER_MAX));
-    assert_eq!(a.partition.delta(&digest), DeltaAnswer::Nothing);
+    assert_eq!(a.partition.history().delta(&digest), DeltaAnswer::Nothing);
     a.partition.note_digest(b.node, &digest.clock);
     assert_eq!(a.partition.collect(&BTreeSet::from([b.node])), 1);
     let request = FullRequest {
@@ -289,7 +292,7 @@ fn enormous_digests_are_compared_and_no_more() {
         asker: b.partition.actor(),
         clock: digest.clock,
     };
-    let mut source = a.partition.full_source(&request, 1).unwrap();
+    let mut source = FullSource::of(a.partition.rows(), &request, 1).unwrap();
     let pieces = [0, 1].map(|sequence| source.chunk(sequence).unwrap());
     assert!(matches!(
         pieces,
@@ -369,10 +372,10 @@ fn a_clock_that_is_full_takes_no_further_actor() {
         };
         clock.set(actor, Entry::up_to(1));
     }
-    a.partition.clock = clock;
+    *a.partition.rows.clock_mut() = clock;
     assert_eq!(a.push(&good_push()), Applied::Refused(Refusal::ClockFull));
     let key = Bytes::from_static(b"k");
-    let written = a.partition.write(key, put("v"), None, NOON_MS);
+    let written = a.partition.writer().write(key, put("v"), None, NOON_MS);
     assert!(matches!(written, Err(StoreError::ClockFull)));
 }
 

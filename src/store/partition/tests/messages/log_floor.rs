@@ -50,8 +50,8 @@ fn a_writer_is_recent_until_all_have_its_writes_even_if_the_log_has_dropped_them
         let push = a.put("k", "v");
         let named = |a: &Replica| {
             let (recent, read) = (
-                a.partition.of_recent_writers(),
-                a.partition.unspread(&push.key),
+                a.partition.history().of_recent_writers(),
+                a.partition.history().unspread(&push.key),
             );
             [recent, read].map(|dots| dots.contains(push.dot))
         };
@@ -84,13 +84,13 @@ fn who_is_alone_logs_nothing_until_another_comes() {
     let push = a.put("k0", "alone");
     assert!(push.versions.is_empty(), "for nobody");
     assert_eq!(a.partition.stats().log_rows, 0);
-    let asked = a.partition.delta(&b.partition.digest());
+    let asked = a.partition.history().delta(&b.partition.digest());
     assert_eq!(asked, DeltaAnswer::Full);
     a.partition.meet(&others(&[&b]), false);
     heal(&mut [&mut a, &mut b]);
     a.put("k1", "missed");
     assert_eq!(a.partition.stats().log_rows, 1);
-    let asked = a.partition.delta(&b.partition.digest());
+    let asked = a.partition.history().delta(&b.partition.digest());
     assert!(matches!(asked, DeltaAnswer::Delta(_)));
     let push = a.put("k0", "told");
     b.take(&push);
@@ -118,7 +118,7 @@ fn a_digest_that_was_too_high_costs_a_full_sync_and_no_data() {
     a.partition.note_digest(b.node, b.partition.clock());
     assert_eq!(a.partition.collect(&others(&[&b])), 1);
     b.lose_tail();
-    let answer = a.partition.delta(&b.partition.digest());
+    let answer = a.partition.history().delta(&b.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);
     heal(&mut [&mut a, &mut b]);
     assert_eq!(b.values("k0"), ["v0"]);
@@ -140,9 +140,9 @@ fn the_log_is_bounded_and_keeps_the_newest() {
             close.pull(&a);
         }
     }
-    let answer = a.partition.delta(&close.partition.digest());
+    let answer = a.partition.history().delta(&close.partition.digest());
     assert!(matches!(answer, DeltaAnswer::Delta(_)));
-    let answer = a.partition.delta(&far.partition.digest());
+    let answer = a.partition.history().delta(&far.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);
     heal(&mut [&mut a, &mut far, &mut close]);
 }
@@ -157,13 +157,16 @@ fn the_log_is_bounded_in_bytes() {
     let (mut a, mut far) = (replica_with(1, options), replica(2));
     for at in 0..20u8 {
         let key = Bytes::from(vec![at; 1_000]);
-        a.partition.write(key, put("v"), None, NOON_MS).unwrap();
+        a.partition
+            .writer()
+            .write(key, put("v"), None, NOON_MS)
+            .unwrap();
         let stats = a.partition.stats();
         assert!(stats.log_bytes <= options.log_bytes_max);
         assert_eq!(stats.log_bytes, stats.log_rows * (LOG_ROW_BYTES + 1_000));
     }
     assert!(a.partition.stats().log_rows >= 4);
-    let answer = a.partition.delta(&far.partition.digest());
+    let answer = a.partition.history().delta(&far.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);
     heal(&mut [&mut a, &mut far]);
 }
@@ -188,9 +191,9 @@ fn the_log_is_bounded_in_age() {
     assert_eq!(a.partition.stats().log_rows, 2);
     a.partition.forget(at(80));
     assert_eq!(a.partition.stats().log_rows, 1);
-    let answer = a.partition.delta(&close.partition.digest());
+    let answer = a.partition.history().delta(&close.partition.digest());
     assert!(matches!(answer, DeltaAnswer::Delta(_)));
-    let answer = a.partition.delta(&far.partition.digest());
+    let answer = a.partition.history().delta(&far.partition.digest());
     assert_eq!(answer, DeltaAnswer::Full);
     for second in 81..=171 {
         a.partition.forget(at(second));
@@ -210,7 +213,7 @@ fn a_gap_below_the_floor_is_served_once_it_is_filled() {
     c.take(&push);
     assert_eq!(b.push(&late), Applied::New);
     assert!(matches!(
-        b.partition.delta(&c.partition.digest()),
+        b.partition.history().delta(&c.partition.digest()),
         DeltaAnswer::Delta(_)
     ));
     heal(&mut [&mut a, &mut b, &mut c]);

@@ -39,7 +39,7 @@ fn event() -> impl Strategy<Value = Event> {
 /// All state that a step changes.
 fn whole(replica: &Replica) -> impl PartialEq + std::fmt::Debug + use<> {
     let partition = &replica.partition;
-    let entries = partition.clock.entries();
+    let entries = partition.clock().entries();
     let logged = entries.flat_map(|(actor, _)| {
         let rows = partition.log.range(actor, 1, u64::MAX);
         rows.map(|(dot, key)| (dot, key.map(<[u8]>::to_vec)))
@@ -55,7 +55,7 @@ fn whole(replica: &Replica) -> impl PartialEq + std::fmt::Debug + use<> {
         replica.state(),
         logged.collect::<Vec<_>>(),
         dots,
-        partition.table.totals().clone(),
+        partition.rows.table().totals().clone(),
         (partition.log.len(), partition.log.bytes()),
         (partition.hlc.clone(), partition.dot_conflicts),
     )
@@ -65,9 +65,9 @@ fn whole(replica: &Replica) -> impl PartialEq + std::fmt::Debug + use<> {
 fn join(replica: &mut Replica, push: Push) -> Applied {
     // With any rule broken no push replaces a row, and this rule is about other steps.
     let partition = &mut replica.partition;
-    partition.options.mutation = Some(InjectedFault::NeverRemind);
+    partition.rows.options_mut().mutation = Some(InjectedFault::NeverRemind);
     let applied = partition.apply_push(push, NOON_MS).unwrap();
-    partition.options.mutation = None;
+    partition.rows.options_mut().mutation = None;
     applied
 }
 
@@ -84,12 +84,19 @@ fn write(replica: &mut Replica, at: usize, event: Event, token: &VersionVector) 
                 gone_before_ms,
             };
             let key = Bytes::from_static(key.as_bytes());
-            replica.partition.write(key, add, None, NOON_MS).ok()?
+            replica
+                .partition
+                .writer()
+                .write(key, add, None, NOON_MS)
+                .ok()?
         }
         Event::WriteKnowing(_) => {
             let key = Bytes::from_static(key.as_bytes());
             let context = Some(token);
-            let written = replica.partition.write(key, put("known"), context, NOON_MS);
+            let written = replica
+                .partition
+                .writer()
+                .write(key, put("known"), context, NOON_MS);
             written.unwrap_or_default()
         }
         _ => None,
@@ -99,7 +106,7 @@ fn write(replica: &mut Replica, at: usize, event: Event, token: &VersionVector) 
 /// The delta may be refused, because the invented claims of pushes have spread.
 fn pull(world: &mut [Replica; 3], at: usize, from: usize) -> Option<Applied> {
     let [asker, source] = world.get_disjoint_mut([at, from]).unwrap();
-    match source.partition.delta(&asker.partition.digest()) {
+    match source.partition.history().delta(&asker.partition.digest()) {
         DeltaAnswer::Delta(delta) => Some(asker.apply(delta)),
         _ => None,
     }
@@ -120,12 +127,12 @@ proptest! {
                 Event::Push(_, _, _) if pushes.is_empty() => {}
                 Event::Push(push, of, n) => {
                     let mut push = pushes[push % pushes.len()].clone();
-                    let actor = one[of].partition.actor;
+                    let actor = one[of].partition.actor();
                     if n > 0 {
                         push.context.raise(actor, push.context.get(actor) + n);
                     }
-                    let local = one[at].partition.row(&push.key).unwrap();
-                    replaced += u64::from(one[at].partition.replaces(&push, &local.versions, &local.residual));
+                    let local = one[at].partition.rows().row(&push.key).unwrap();
+                    replaced += u64::from(push_step::replaces(one[at].partition.rows(), &push, &local.versions, &local.residual));
                     prop_assert_eq!(join(&mut other[at], push.clone()), one[at].push(&push));
                 }
                 Event::Pull(from) if from == at => {}
@@ -184,9 +191,9 @@ proptest! {
                         (Bytes::from_static(KEYS[key].as_bytes()), write)
                     });
                     let writes: Vec<_> = writes.collect();
-                    let mut news = together.write_all(writes.clone().into_iter(), NOON_MS).unwrap();
+                    let mut news = together.writer().write_all(writes.clone().into_iter(), NOON_MS).unwrap();
                     let each = writes.into_iter();
-                    let each = each.filter_map(|(key, op)| apart.write(key, op, None, NOON_MS).unwrap());
+                    let each = each.filter_map(|(key, op)| apart.writer().write(key, op, None, NOON_MS).unwrap());
                     prop_assert_eq!(&news, &each.collect::<Vec<_>>());
                     pushes[at].append(&mut news);
                 }

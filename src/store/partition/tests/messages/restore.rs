@@ -56,13 +56,19 @@ impl Replica {
 
     /// Closes an actor that has the dots `holds`, as if all replicas had agreed.
     fn close(&mut self, actor: ActorId, holds: &[u64]) {
-        let mut advance = Advance::new(&self.partition.clock);
+        let mut advance = Advance::new(self.partition.clock());
         holds.iter().for_each(|&n| {
             advance.add(Dot { actor, n });
         });
         advance.close(actor);
-        let batch = self.partition.step(Vec::new(), &[], advance);
-        self.partition.commit(batch.unwrap()).unwrap();
+        let batch = self.partition.rows.step(Vec::new(), &[], advance);
+        let Partition {
+            rows,
+            log,
+            closings,
+            ..
+        } = &mut self.partition;
+        closings.commit(rows, log, batch.unwrap()).unwrap();
         self.partition.log.raise_floor(actor, u64::MAX);
     }
 }
@@ -139,7 +145,7 @@ fn a_backup_waits_until_a_dropped_copy_is_gone() {
     a.drop_copy();
     let refused = a.try_restore(&backup).unwrap_err();
     assert!(matches!(refused, ApplyError::Refused(Refusal::Arriving)));
-    while a.partition.is_arriving() {
+    while a.partition.rows().is_arriving() {
         a.partition.take_in(NOON_MS).unwrap();
     }
     assert_eq!(a.restore(&backup), taken(1));
@@ -231,7 +237,7 @@ fn what_is_not_whole_or_forged_leaves_no_trace() {
     forged.end.clock.add(Dot { actor: own, n: 2 });
     assert_eq!(b.refuses_restore(&forged), Refusal::ForgedDot);
     let mut forged = good.clone();
-    let version = a.partition.read(b"k0", NOON_MS).unwrap().unwrap();
+    let version = a.partition.rows().read(b"k0", NOON_MS).unwrap().unwrap();
     let row = &mut forged.rows[0].1;
     row.versions.insert(Dot { actor: own, n: 7 }, version);
     assert_eq!(b.refuses_restore(&forged), Refusal::ForgedDot);
@@ -326,11 +332,19 @@ fn a_name_that_is_closed_too_gets_the_next() {
     b.restore(&saved);
     let name = b
         .partition
+        .rows()
         .read(b"k1", NOON_MS)
         .unwrap()
         .is_some()
         .then(|| {
-            let dot = b.partition.object(b"k1").unwrap().versions.dots().next();
+            let dot = b
+                .partition
+                .rows()
+                .object(b"k1")
+                .unwrap()
+                .versions
+                .dots()
+                .next();
             dot.unwrap().actor
         });
     // Another cluster had only one of the two dots when it closed the new actor.
@@ -367,7 +381,10 @@ fn values_from_the_future_are_counted_and_do_not_move_the_clock() {
     let key = Bytes::from_static(b"k0");
     let hour_later = NOON_MS + 3_600_000;
     a.put("k1", "a1");
-    a.partition.write(key, put("a0"), None, hour_later).unwrap();
+    a.partition
+        .writer()
+        .write(key, put("a0"), None, hour_later)
+        .unwrap();
     let done = b.restore(&backup(&a));
     assert_eq!(done.ahead, 1);
     let push = b.put("k2", "b2");
@@ -431,7 +448,7 @@ fn judge(replica: &Replica, writes: &BTreeMap<Dot, Done>) {
         of_key().for_each(|(_, (_, _, past))| replaced.join(past));
         let maximal = of_key().filter(|(dot, done)| done.1 && !replaced.contains(**dot));
         let maximal: Vec<Dot> = maximal.map(|(dot, _)| *dot).collect();
-        let object = replica.partition.object(name.as_bytes()).unwrap();
+        let object = replica.partition.rows().object(name.as_bytes()).unwrap();
         let live: Vec<Dot> = object.versions.dots().collect();
         assert_eq!(live, maximal, "{name}");
     }
@@ -447,7 +464,11 @@ fn run(acts: Vec<Act>) {
         match act {
             Act::Put(at, key) | Act::Delete(at, key) => {
                 let is_put = matches!(act, Act::Put(..));
-                let object = replicas[at].partition.object(KEYS[key].as_bytes()).unwrap();
+                let object = replicas[at]
+                    .partition
+                    .rows()
+                    .object(KEYS[key].as_bytes())
+                    .unwrap();
                 let past = object.versions.dots().collect();
                 let op = if is_put { put("v") } else { Write::Delete };
                 if let Some(push) = replicas[at].write(KEYS[key], op, None) {

@@ -68,11 +68,12 @@ impl Model {
             let collection = kind.collection(&[key]);
             let rows = self.rows_of(&collection);
             assert_eq!(
-                partition.elements(kind, &[key]).unwrap().rows,
+                partition.keys().elements(kind, &[key]).unwrap().rows,
                 rows.len() as u64
             );
             assert_eq!(
                 partition
+                    .rows()
                     .row_names(&collection, Some(&collection), 100)
                     .unwrap(),
                 rows
@@ -95,25 +96,29 @@ fn collections_stay_true_through_drafts_evictions_and_restarts() {
             if round % 60 == 0 {
                 a.reopen();
             }
-            let (mut draft, mut drafted) = (a.partition.draft(round).unwrap(), model.clone());
+            let (mut draft, mut drafted) = (
+                PartitionDraft::of(&mut a.partition, round).unwrap(),
+                model.clone(),
+            );
             let mut all = Vec::new();
             for _ in 0..6 {
                 let writes = drafted.change(rng);
                 all.extend(writes.clone());
-                draft.write_draft(writes, NOON_MS).unwrap();
+                draft.write(writes, NOON_MS).unwrap();
                 // This uses a dot that the draft has used too.
                 if rng.random_ratio(1, 6) {
                     a.partition
+                        .writer()
                         .write_all(model.change(rng).into_iter(), NOON_MS)
                         .unwrap();
                 }
                 for key in [0, 1, some_key(rng)] {
-                    drafted.check(&draft, key);
+                    drafted.check(draft.copy(), key);
                     model.check(&a.partition, key);
                 }
             }
             if rng.random_ratio(3, 4) {
-                Partition::adopt(vec![(&mut a.partition, draft)], NOON_MS).unwrap();
+                PartitionDraft::adopt(vec![(&mut a.partition, draft)], NOON_MS).unwrap();
                 model.follow(&all);
             }
         }

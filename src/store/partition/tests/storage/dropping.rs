@@ -20,11 +20,11 @@ fn filled() -> (Replica, Replica) {
 fn assert_empty(b: &Replica) {
     let (clock, rows) = b.state();
     assert!(clock.is_empty() && rows.is_empty());
-    assert!(b.partition.is_rebuilding());
+    assert!(b.partition.rows().is_rebuilding());
     let stats = b.partition.stats();
     assert_eq!((stats.keys, stats.bytes, stats.actors), (0, 0, 0));
     assert_eq!(b.disk.load(PartitionId(0)).unwrap().peers, [].into());
-    let read = b.partition.read(b"k", NOON_MS);
+    let read = b.partition.rows().read(b"k", NOON_MS);
     assert!(matches!(read, Err(StoreError::Rebuilding(_))), "{read:?}");
 }
 
@@ -34,18 +34,24 @@ fn a_dropped_copy_is_empty_and_filled_again_it_is_as_its_source() {
         let (a, mut b) = filled();
         b.drop_copy();
         assert_empty(&b);
-        assert_ne!(a.partition.sync_hash(), b.partition.sync_hash());
+        assert_ne!(
+            a.partition.dead_actors().sync_hash(),
+            b.partition.dead_actors().sync_hash()
+        );
         if by_full_sync {
             assert_eq!(b.pull_full(&a), Applied::New)
         } else {
             b.pull(&a)
         }
         assert_eq!(a.state(), b.state());
-        assert!(b.partition.is_rebuilding(), "nobody has vouched yet");
+        assert!(b.partition.rows().is_rebuilding(), "nobody has vouched yet");
         assert!(b.partition.rebuilt().unwrap());
         assert_eq!(b.values("k"), ["4"]);
         assert!(b.values("l").is_empty());
-        assert_eq!(a.partition.sync_hash(), b.partition.sync_hash());
+        assert_eq!(
+            a.partition.dead_actors().sync_hash(),
+            b.partition.dead_actors().sync_hash()
+        );
         verify(&*b.disk, PartitionId(0), options().keyspace).unwrap();
     }
 }
@@ -64,7 +70,7 @@ fn a_large_copy_goes_bit_by_bit() {
         let push = a.put("n", "5");
         if rounds < 2 {
             assert_eq!(b.push(&push), Applied::Refused(Refusal::Arriving));
-            assert!(b.partition.versions(b"k").unwrap().is_empty());
+            assert!(b.partition.rows().versions(b"k").unwrap().is_empty());
             verify(&*b.disk, PartitionId(0), options().keyspace).unwrap();
             b.reopen();
         }
@@ -99,7 +105,7 @@ fn own_dots_of_before_come_back_like_any_other() {
     assert_eq!(applied, Applied::New);
     b.partition.rebuilt().unwrap();
     assert_eq!(b.partition.note_lost(&theirs), 0, "it has come back");
-    assert_eq!(b.partition.writes_lost(), 0);
+    assert_eq!(b.partition.stats().writes_lost, 0);
     let written = b.put("k", "3");
     assert!(pushes.iter().all(|push| push.dot != written.dot));
     a.take(&written);
@@ -116,7 +122,10 @@ fn a_write_after_a_drop_is_later_than_those_before() {
     let before = hlc(&b.put("k", "before"));
     b.drop_copy();
     let key = Bytes::from_static(b"k");
-    let after = b.partition.write(key, put("after"), None, NOON_MS - 400);
+    let after = b
+        .partition
+        .writer()
+        .write(key, put("after"), None, NOON_MS - 400);
     assert!(hlc(&after.unwrap().unwrap()) > before);
 }
 
@@ -129,7 +138,7 @@ fn a_crash_that_loses_the_drop_brings_the_copy_back() {
     b.put("k", "after the drop");
     b.lose_tail();
     assert_eq!(b.state(), before);
-    assert!(!b.partition.is_rebuilding());
+    assert!(!b.partition.rows().is_rebuilding());
     b.drop_copy();
     b.fsync();
     b.lose_tail();
@@ -155,7 +164,7 @@ fn a_drop_that_fails_is_followed_by_nothing() {
     let again = b.partition.dropped(fresh).err();
     assert!(matches!(again, Some(StoreError::Poisoned(_))));
     let key = Bytes::from_static(b"k");
-    let written = b.partition.write(key, put("5"), None, NOON_MS);
+    let written = b.partition.writer().write(key, put("5"), None, NOON_MS);
     assert!(matches!(written, Err(StoreError::Poisoned(_))));
     assert_eq!(b.values("k"), ["4"]);
     b.reopen();
@@ -176,12 +185,15 @@ fn the_opening_that_was_dropped_is_over() {
         ..own
     });
     let fresh = fresh.as_mut().unwrap();
-    let read = b.partition.read(b"k", NOON_MS);
+    let read = b.partition.rows().read(b"k", NOON_MS);
     assert!(matches!(read, Err(StoreError::Rebuilding(_))));
     let key = Bytes::from_static(b"k");
-    let written = b.partition.write(key.clone(), put("6"), None, NOON_MS);
+    let written = b
+        .partition
+        .writer()
+        .write(key.clone(), put("6"), None, NOON_MS);
     assert!(matches!(written, Err(StoreError::Poisoned(_))));
-    fresh.write(key, put("6"), None, NOON_MS).unwrap();
+    fresh.writer().write(key, put("6"), None, NOON_MS).unwrap();
 }
 
 #[test]
@@ -195,12 +207,12 @@ fn a_partition_waits_for_others_as_it_is_told() {
         a.partition.set_rebuilding(rebuilding).unwrap();
         a.partition.set_rebuilding(rebuilding).unwrap();
         a.reopen();
-        assert_eq!(a.partition.is_rebuilding(), rebuilding, "durable");
-        assert_eq!(a.partition.read(b"k", NOON_MS).is_err(), rebuilding);
+        assert_eq!(a.partition.rows().is_rebuilding(), rebuilding, "durable");
+        assert_eq!(a.partition.rows().read(b"k", NOON_MS).is_err(), rebuilding);
     }
     assert_eq!(a.disk.unsynced(), unsynced + 2);
     assert_eq!(a.state(), before);
     a.disk.fail(true);
     assert!(a.partition.set_rebuilding(true).is_err());
-    assert!(!a.partition.is_rebuilding());
+    assert!(!a.partition.rows().is_rebuilding());
 }

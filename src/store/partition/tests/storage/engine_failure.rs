@@ -16,14 +16,17 @@ fn after_a_failed_commit_nothing_has_changed_and_nothing_will() {
     let before = a.state();
     a.disk.fail(true);
     let key = Bytes::from_static(b"k");
-    let failed = a.partition.write(key.clone(), put("after"), None, NOON_MS);
+    let failed = a
+        .partition
+        .writer()
+        .write(key.clone(), put("after"), None, NOON_MS);
     assert!(matches!(
         failed,
         Err(StoreError::Engine(EngineError::Injected))
     ));
     assert_eq!(a.state(), before);
     a.disk.fail(false);
-    let refused = a.partition.write(key, put("after"), None, NOON_MS);
+    let refused = a.partition.writer().write(key, put("after"), None, NOON_MS);
     assert!(matches!(refused, Err(StoreError::Poisoned(_))));
     let refused = a.partition.apply_push(other.clone(), NOON_MS);
     assert!(matches!(refused, Err(StoreError::Poisoned(_))));
@@ -94,7 +97,7 @@ fn contradictions_on_disk_are_refused() {
     let mut batch = Batch {
         partition: PartitionId(0),
         rows: rows.map(|(key, row)| (key, Some(row))).collect(),
-        summary: a.partition.unchanged().summary,
+        summary: a.partition.rows().unchanged().summary,
         ..Batch::default()
     };
     batch.summary.clock = 0;
@@ -105,10 +108,10 @@ fn contradictions_on_disk_are_refused() {
         incarnation: 99,
     };
     let mut opened = Partition::open(PartitionId(0), actor, disk.clone(), options()).unwrap();
-    let read = opened.object(b"k");
+    let read = opened.rows().object(b"k");
     assert!(matches!(read, Err(StoreError::Damaged { .. })), "{read:?}");
     let key = Bytes::from_static(b"k");
-    let written = opened.write(key, put("w"), None, NOON_MS);
+    let written = opened.writer().write(key, put("w"), None, NOON_MS);
     assert!(matches!(written, Err(StoreError::Damaged { .. })));
     let verified = verify(&*disk, PartitionId(0), options().keyspace);
     assert!(matches!(verified, Err(StoreError::Damaged { .. })));
@@ -142,34 +145,46 @@ fn a_damaged_row_stops_what_needs_it_and_nothing_else() {
     let question = a.partition.digest();
     let delta = b.delta_for(&question);
     a.disk.damage(PartitionId(0), b"damaged");
-    let before = (a.partition.clock().clone(), a.partition.unchanged().summary);
+    let before = (
+        a.partition.clock().clone(),
+        a.partition.rows().unchanged().summary,
+    );
     let key = Bytes::from_static(b"damaged");
     for op in [put("x"), Write::Delete] {
-        assert!(is_unreadable(a.partition.write(
+        assert!(is_unreadable(a.partition.writer().write(
             key.clone(),
             op,
             None,
             NOON_MS
         )));
     }
-    assert!(is_unreadable(a.partition.read(&key, NOON_MS)));
-    assert!(is_unreadable(a.partition.object(&key)));
+    assert!(is_unreadable(a.partition.rows().read(&key, NOON_MS)));
+    assert!(is_unreadable(a.partition.rows().object(&key)));
     assert!(is_unreadable(a.partition.apply_push(push, NOON_MS)));
     assert!(is_unreadable(a.partition.apply_delta(delta, NOON_MS)));
-    let after = (a.partition.clock().clone(), a.partition.unchanged().summary);
+    let after = (
+        a.partition.clock().clone(),
+        a.partition.rows().unchanged().summary,
+    );
     assert_eq!(before, after);
     assert!(a.partition.stats().unread >= 6);
     a.take(&other);
     a.put("k", "again");
     assert_eq!(a.values("k"), ["again"]);
     let later_ms = NOON_MS + 10 * MAX_DRIFT_MS;
-    assert_eq!(a.partition.expire(later_ms, &mut Vec::new()).unwrap(), 1);
+    assert_eq!(
+        a.partition
+            .expirer()
+            .expire(later_ms, &mut Vec::new())
+            .unwrap(),
+        1
+    );
     // Peers get the other rows, and never learn that the damaged one is deleted.
     let fresh = replica(3);
     let delta = a.delta_for(&fresh.partition.digest());
     let keys: Vec<_> = delta.rows.iter().map(|(key, _)| key.clone()).collect();
     assert_eq!(keys, ["k", "ends", "other"]);
-    let mut source = a.partition.full_source(&fresh.full_request(), 1).unwrap();
+    let mut source = FullSource::of(a.partition.rows(), &fresh.full_request(), 1).unwrap();
     assert!(is_unreadable(source.chunk(0)));
     assert!(verify(&*a.disk, PartitionId(0), options().keyspace).is_err());
 }
@@ -183,7 +198,9 @@ fn a_damaged_row_that_ends_keeps_no_other_from_ending() {
     }
     a.disk.damage(PartitionId(0), b"b");
     let later_ms = NOON_MS + 10 * MAX_DRIFT_MS;
-    assert!(is_unreadable(a.partition.expire(later_ms, &mut Vec::new())));
+    assert!(is_unreadable(
+        a.partition.expirer().expire(later_ms, &mut Vec::new())
+    ));
     assert_eq!(a.partition.stats().keys, 1);
 }
 
@@ -198,11 +215,17 @@ fn a_full_sync_over_a_damaged_row_changes_nothing() {
     for piece in pieces {
         a.partition.stage(piece).unwrap();
     }
-    let before = (a.partition.clock().clone(), a.partition.unchanged().summary);
+    let before = (
+        a.partition.clock().clone(),
+        a.partition.rows().unchanged().summary,
+    );
     assert!(is_unreadable(a.partition.apply_full(end, NOON_MS)));
     assert_eq!(
         before,
-        (a.partition.clock().clone(), a.partition.unchanged().summary)
+        (
+            a.partition.clock().clone(),
+            a.partition.rows().unchanged().summary
+        )
     );
     assert_eq!(a.values("k"), Vec::<String>::new());
 }
@@ -216,13 +239,18 @@ fn what_was_committed_is_read_after_a_failed_commit() {
     let fresh = replica(2);
     a.disk.fail(true);
     let key = Bytes::from_static(b"k");
-    assert!(a.partition.write(key, put("w"), None, NOON_MS).is_err());
+    assert!(
+        a.partition
+            .writer()
+            .write(key, put("w"), None, NOON_MS)
+            .is_err()
+    );
     a.disk.fail(false);
     assert_eq!(a.values("k"), ["v"]);
-    assert_eq!(a.partition.keys_from(0, 9).unwrap().len(), 1);
-    let answer = a.partition.delta(&fresh.partition.digest());
+    assert_eq!(a.partition.keys().keys_from(0, 9).unwrap().len(), 1);
+    let answer = a.partition.history().delta(&fresh.partition.digest());
     assert!(matches!(answer, DeltaAnswer::Delta(_)), "{answer:?}");
-    let mut source = a.partition.full_source(&fresh.full_request(), 1).unwrap();
+    let mut source = FullSource::of(a.partition.rows(), &fresh.full_request(), 1).unwrap();
     assert!(source.chunk(0).is_ok());
     a.reopen();
     assert_eq!(a.values("k"), ["v"]);
@@ -236,12 +264,14 @@ fn a_partition_of_an_opening_that_is_over_reads_no_other() {
     a.put("k", "v");
     let fresh = replica(2);
     let again = a.disk.reopen().unwrap().engine;
-    assert!(is_unreadable(a.partition.object(b"k")));
-    assert!(is_unreadable(a.partition.keys_from(0, 9)));
-    assert!(is_unreadable(
-        a.partition.full_source(&fresh.full_request(), 1)
-    ));
-    let answer = a.partition.delta(&fresh.partition.digest());
+    assert!(is_unreadable(a.partition.rows().object(b"k")));
+    assert!(is_unreadable(a.partition.keys().keys_from(0, 9)));
+    assert!(is_unreadable(FullSource::of(
+        a.partition.rows(),
+        &fresh.full_request(),
+        1
+    )));
+    let answer = a.partition.history().delta(&fresh.partition.digest());
     assert_eq!(answer, DeltaAnswer::Unsure);
     let actor = ActorId {
         node: NodeId(1),
@@ -250,9 +280,16 @@ fn a_partition_of_an_opening_that_is_over_reads_no_other() {
     let before = a.partition.clock().clone();
     let mut opened = a.partition.reopened(actor, again).unwrap();
     assert_eq!(opened.clock(), &before);
-    assert_eq!(opened.object(b"k").unwrap().versions.iter().count(), 1);
+    assert_eq!(
+        opened.rows().object(b"k").unwrap().versions.iter().count(),
+        1
+    );
     let key = Bytes::from_static(b"k");
-    let push = opened.write(key, put("w"), None, NOON_MS).unwrap().unwrap();
+    let push = opened
+        .writer()
+        .write(key, put("w"), None, NOON_MS)
+        .unwrap()
+        .unwrap();
     assert_eq!(push.dot, Dot { actor, n: 1 });
 }
 

@@ -15,21 +15,23 @@ fn cold() -> Replica {
 /// whether that end changed the cache.
 fn fetched(key: &'static str, meanwhile: impl FnOnce(&mut Replica)) -> (Replica, bool) {
     let mut a = cold();
-    let fetch = a.partition.begin_fetch(key.into()).unwrap();
+    let fetch = a.partition.rows().begin_fetch(key.into()).unwrap();
     let row = fetch.read().unwrap();
     meanwhile(&mut a);
-    let before = a.partition.table.cached();
-    a.partition.end_fetch(&fetch, row.as_ref());
-    let is_kept = a.partition.table.cached() != before;
+    let before = a.partition.rows.table().cached();
+    a.partition.rows().end_fetch(&fetch, row.as_ref());
+    let is_kept = a.partition.rows.table().cached() != before;
     (a, is_kept)
 }
 
 #[test]
 fn a_fetched_row_or_its_absence_is_at_hand() {
     for key in ["k", "missing"] {
-        let (a, is_kept) = fetched(key, |a| drop(a.partition.begin_fetch("other".into())));
-        assert!(is_kept && a.partition.is_at_hand(key.as_bytes()));
-        assert!(a.partition.begin_fetch(key.into()).is_none());
+        let (a, is_kept) = fetched(key, |a| {
+            drop(a.partition.rows().begin_fetch("other".into()))
+        });
+        assert!(is_kept && a.partition.rows().is_at_hand(key.as_bytes()));
+        assert!(a.partition.rows().begin_fetch(key.into()).is_none());
     }
 }
 
@@ -52,11 +54,11 @@ fn a_fetch_brings_back_nothing_that_was_replaced_meanwhile() {
         let (a, is_kept) = fetched(key, |a| {
             change(a, key);
             // A later fetch does not make the earlier one current again.
-            assert!(a.partition.begin_fetch("other".into()).is_some());
+            assert!(a.partition.rows().begin_fetch("other".into()).is_some());
         });
         let stored = a.disk.reader().row(PartitionId(0), key.as_bytes()).unwrap();
         assert_eq!(
-            a.partition.row(key.as_bytes()).unwrap(),
+            a.partition.rows().row(key.as_bytes()).unwrap(),
             stored.unwrap_or_default()
         );
         assert!(!is_kept);
@@ -68,9 +70,9 @@ fn a_fetch_brings_back_nothing_that_was_replaced_meanwhile() {
 fn absent_keys_are_remembered_and_hide_no_row() {
     let a = cold();
     for key in [b"x", b"y"] {
-        assert!(!a.partition.is_at_hand(key));
-        assert!(a.partition.row(key).unwrap().is_empty());
-        assert!(a.partition.is_at_hand(key));
+        assert!(!a.partition.rows().is_at_hand(key));
+        assert!(a.partition.rows().row(key).unwrap().is_empty());
+        assert!(a.partition.rows().is_at_hand(key));
     }
-    assert!(!a.partition.row(b"k").unwrap().is_empty());
+    assert!(!a.partition.rows().row(b"k").unwrap().is_empty());
 }

@@ -20,13 +20,17 @@ fn bytes_of_each(name: impl Fn(&Partition, u64) -> Bytes) -> u64 {
     for n in 0..COUNT {
         let name = name(&copy, n);
         let write = put("sixteen bytes...");
-        copy.write(name.clone(), write, None, NOON_MS + n).unwrap();
+        copy.writer()
+            .write(name.clone(), write, None, NOON_MS + n)
+            .unwrap();
         names.push(name);
     }
     let each = room.bytes() / COUNT;
     verify(engine.reader(), PartitionId(0), options().keyspace).unwrap();
     for name in names {
-        let deletion = copy.write(name, Write::Delete, None, NOON_MS + COUNT);
+        let deletion = copy
+            .writer()
+            .write(name, Write::Delete, None, NOON_MS + COUNT);
         assert!(deletion.unwrap().is_some());
     }
     assert!(room.bytes() < 1_000, "{} bytes are left", room.bytes());

@@ -13,7 +13,8 @@ const LATER_MS: u64 = NOON_MS + 7_200_000;
 /// A value, a counter and a set that expire together. All were written at noon.
 fn ending_replica() -> Replica {
     let mut a = replica(1);
-    let mut put = |row: Bytes, op| drop(a.partition.write(row, op, None, NOON_MS).unwrap());
+    let mut put =
+        |row: Bytes, op| drop(a.partition.writer().write(row, op, None, NOON_MS).unwrap());
     let op = Write::Put {
         value: Bytes::from_static(b"v"),
         expire_at_ms: Some(END_MS),
@@ -45,9 +46,9 @@ fn ending_replica() -> Replica {
 /// How many values, counters and collections are removed.
 fn removed(a: &mut Replica, removal: ExpirySweep) -> [usize; 3] {
     let mut gone = Vec::new();
-    a.partition.expire(removal, &mut gone).unwrap();
-    let counters = a.partition.end_counters(removal).unwrap();
-    let collections = a.partition.ended_collections(&removal).unwrap();
+    a.partition.expirer().expire(removal, &mut gone).unwrap();
+    let counters = a.partition.expirer().end_counters(removal).unwrap();
+    let collections = a.partition.expirer().ended_collections(&removal).unwrap();
     [gone.len(), counters.len(), collections.len()]
 }
 
@@ -62,12 +63,18 @@ fn a_time_that_has_moved_removes_nothing_that_is_older() {
         };
         assert_eq!(removed(&mut a, removal), [0; 3]);
         assert_eq!(
-            a.partition.key_count(Namespace::PLAIN, LATER_MS).unwrap(),
+            a.partition
+                .keys()
+                .key_count(Namespace::PLAIN, LATER_MS)
+                .unwrap(),
             0,
             "hidden"
         );
         assert_eq!(
-            a.partition.key_count(Namespace::PLAIN, NOON_MS).unwrap(),
+            a.partition
+                .keys()
+                .key_count(Namespace::PLAIN, NOON_MS)
+                .unwrap(),
             3,
             "not gone"
         );
@@ -97,6 +104,7 @@ fn keys_that_must_not_be_deleted_hold_up_no_other_removal() {
             ends_at_ms: Some(n + 1),
         });
         a.partition
+            .writer()
             .write(end_row(n.to_string().as_bytes()), end, None, NOON_MS)
             .unwrap();
     }
