@@ -34,13 +34,20 @@ impl KeyOrder {
             self.runs.insert(PackedKey::new(&[]), vec![place]);
             return;
         };
-        if run.len() == RUN_MAX {
-            let later = run.split_off(RUN_MAX / 2);
-            let bound = between(key_at(run[RUN_MAX / 2 - 1]), key_at(later[0]));
-            self.runs.insert(PackedKey::new(bound), later);
-            return self.insert(rows, place);
+        let at = run.partition_point(|other| key_at(*other) < key);
+        if run.len() < RUN_MAX {
+            return run.insert(at, place);
         }
-        run.insert(run.partition_point(|other| key_at(*other) < key), place);
+        // Keys that count upwards leave full runs behind.
+        let kept = if at == RUN_MAX {
+            RUN_MAX - 1
+        } else {
+            RUN_MAX / 2
+        };
+        let later = run.split_off(kept);
+        let bound = between(key_at(run[kept - 1]), key_at(later[0]));
+        self.runs.insert(PackedKey::new(bound), later);
+        self.insert(rows, place);
     }
 
     /// Removes the place of `key`.

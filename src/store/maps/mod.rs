@@ -9,6 +9,7 @@ mod packed_key;
 mod packed_row;
 mod row_codec;
 mod row_map;
+mod segmented;
 mod varint;
 
 pub(super) use chunk_map::{ChunkEntry, ChunkMap};

@@ -1,13 +1,16 @@
-//! Rows by key: a hash table of places in one vector.
+//! Rows by key: a hash table of places in a vector.
 //!
 //! A row keeps its place until the map is compacted, so other structures name it by four bytes instead of
 //! its key. The order of the table is never shown, so no result depends on the seed.
+
+use std::mem::take;
 
 use bytes::Bytes;
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::PackedRow;
+use super::segmented::SegmentedVec;
 
 /// The number of a row in its map. Four billion rows of one partition do not fit any memory.
 pub(crate) type RowPlace = u32;
@@ -27,7 +30,7 @@ pub(crate) struct RowMap<M> {
     /// The hash and the place of each key. The hash is stored so that growing the table reads no
     /// row.
     table: HashTable<(u32, RowPlace)>,
-    rows: Vec<PackedRow>,
+    rows: SegmentedVec<PackedRow>,
     /// The mark of each row. Stored beside its row, a mark of one byte would be padded to eight.
     marks: Vec<M>,
     /// The places of removed rows. New rows take them first.
@@ -83,7 +86,7 @@ impl<M: Default> RowMap<M> {
     }
 
     pub(crate) fn remove(&mut self, place: RowPlace) -> PackedRow {
-        let row = std::mem::take(self.row_mut(place));
+        let row = take(self.row_mut(place));
         *self.mark_mut(place) = M::default();
         let hash = widened(self.hash(row.key()));
         if let Ok(entry) = self.table.find_entry(hash, |(_, other)| *other == place) {
@@ -100,19 +103,14 @@ impl<M: Default> RowMap<M> {
             return None;
         }
         let mut moved = Vec::with_capacity(self.rows.len());
-        let mut used = 0;
-        for place in 0..self.rows.len() {
-            moved.push(used as RowPlace);
-            if !self.rows[place].is_vacant() {
-                self.rows.swap(used, place);
-                self.marks.swap(used, place);
-                used += 1;
+        let (rows, marks) = (take(&mut self.rows), take(&mut self.marks));
+        for (row, mark) in rows.into_items().zip(marks) {
+            moved.push(self.rows.len() as RowPlace);
+            if !row.is_vacant() {
+                self.rows.push(row);
+                self.marks.push(mark);
             }
         }
-        self.rows.truncate(used);
-        self.rows.shrink_to_fit();
-        self.marks.truncate(used);
-        self.marks.shrink_to_fit();
         self.free = Vec::new();
         self.table.shrink_to_fit(|(hash, _)| widened(*hash));
         for (_, place) in &mut self.table {
