@@ -108,12 +108,15 @@ impl MemoryIndex {
         if let Some(record) = waiting.or_else(|| self.unpacked.get(key)) {
             return Some(record.clone());
         }
-        let packed = self.short.get(&entry_name(Index::Order, key))?;
-        if is_block_name(key) {
-            Some(OrderRecord::Block(OrderBlock::unpacked(packed).into()))
-        } else {
-            OrderRecord::decode(key, packed)
-        }
+        self.short
+            .get(&entry_name(Index::Order, key))?
+            .read(|packed| {
+                if is_block_name(key) {
+                    Some(OrderRecord::Block(OrderBlock::unpacked(packed).into()))
+                } else {
+                    OrderRecord::decode(key, packed)
+                }
+            })
     }
 
     /// Adds to `found` the first `count` short entries from `from` to `last`, and as many long ones.

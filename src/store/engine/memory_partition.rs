@@ -18,8 +18,8 @@ use super::memory_index::MemoryIndex;
 use super::{Batch, EngineError, Loaded, Piece, Reader, Unfinished, first_bound};
 use crate::derived::{Index, Summary};
 use crate::maps::{
-    ChunkEntry, ChunkMap, DELTA_NAME_BYTES_MAX, KeyOrder, PackedRow, RowCodec, RowMap, RowPlace,
-    RowSample,
+    ChunkEntry, ChunkMap, ChunkPayload, DELTA_NAME_BYTES_MAX, KeyOrder, PackedRow, RowCodec,
+    RowMap, RowPlace, RowSample,
 };
 use crate::order::OrderRecord;
 
@@ -195,7 +195,7 @@ impl MemoryPartition {
         self.check(key)?;
         let in_chunk = may_be_in_chunk(key).then(|| self.elements.get(key));
         Ok(match in_chunk.flatten() {
-            Some(encoded) => Some(self.codec.decode(encoded)),
+            Some(encoded) => Some(encoded.read(|bytes| self.codec.decode(bytes))),
             None => (self.rows.find(key)).and_then(|at| self.rows.row(at).unpack(&self.codec)),
         })
     }
@@ -272,7 +272,7 @@ fn may_be_in_chunk(name: &[u8]) -> bool {
 /// A row where the partition keeps it.
 enum KeptRow<'a> {
     Packed(&'a PackedRow),
-    InChunk(&'a [u8]),
+    InChunk(ChunkPayload<'a>),
 }
 
 /// One partition at the time of a snapshot. While the snapshot exists, the next change makes the
@@ -342,7 +342,7 @@ impl<D: KeepsDisks> Reader for D {
                 disk.check(&key)?;
                 let row = match kept {
                     KeptRow::Packed(row) => row.unpack(&disk.codec).unwrap_or_default(),
-                    KeptRow::InChunk(encoded) => disk.codec.decode(encoded),
+                    KeptRow::InChunk(encoded) => encoded.read(|bytes| disk.codec.decode(bytes)),
                 };
                 bytes += key.len() + row.versions.value_bytes();
                 rows.push((key, row));

@@ -4,14 +4,18 @@
 //! the start, and a change copies the chunk, so chunks are small.
 //!
 //! ```text
-//! chunk = count u8 | entry+
-//! entry = delta of the name | length | payload
+//! chunk = count u8 | length u8 | sample | entry+
+//! entry = delta of the name | length and flag | payload, or its delta from the sample
 //! ```
 //!
-//! The [delta](super::name_delta) of the first entry refers to the chunk's lower bound.
+//! The [delta](super::name_delta) of the first name refers to the chunk's lower bound. The *sample* is
+//! a payload that the chunk had when it was split off. Neighbouring rows mostly agree in their writer,
+//! their time and the frame of their values, such as the field names of a stream.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
+
+use smallvec::SmallVec;
 
 use super::name_delta::{DeltaName, put_delta, shared_bytes};
 use super::{PackedName, varint};
@@ -23,6 +27,13 @@ const BYTES_MAX: usize = 2048;
 
 /// A chunk with fewer entries joins the chunk before it, if both fit one chunk.
 const ENTRIES_MIN: usize = ENTRIES_MAX / 4;
+
+/// The lengths of payloads that are compared with a sample. The delta of a shorter one would save less than
+/// the sample takes, and a longer one would take long to decode.
+const SAMPLED_BYTES: RangeInclusive<usize> = 16..=128;
+
+/// A delta is used only if it is shorter than this, so that its length and flag take one byte.
+const DELTA_BYTES_LIMIT: usize = 64;
 
 /// About how many bytes a chunk takes in the tree, and in the rounding of its allocation.
 const CHUNK_OVERHEAD_BYTES: usize = 160;
@@ -39,7 +50,36 @@ pub(crate) struct ChunkMap {
 }
 
 /// An entry with a name of its own.
-pub(crate) type ChunkEntry<'a> = (DeltaName, &'a [u8]);
+pub(crate) type ChunkEntry<'a> = (DeltaName, ChunkPayload<'a>);
+
+/// The payload of an entry. Only a reader of its bytes pays for decoding them.
+#[derive(Clone, Copy)]
+pub(crate) struct ChunkPayload<'a> {
+    stored: &'a [u8],
+    /// The sample of the chunk, if `stored` is a delta from it.
+    sample: Option<&'a [u8]>,
+}
+
+impl ChunkPayload<'_> {
+    /// The result of `read` for the bytes of the payload.
+    pub(crate) fn read<T>(mut self, read: impl FnOnce(&[u8]) -> T) -> T {
+        let Some(sample) = self.sample else {
+            return read(self.stored);
+        };
+        let mut whole = DeltaName::new(sample);
+        whole.advance(&mut self.stored);
+        read(whole.as_ref())
+    }
+
+    /// Appends the payload as it is stored, for a chunk with the same sample.
+    fn put(self, out: &mut Vec<u8>) {
+        varint::put(
+            out,
+            (self.stored.len() as u64) << 1 | u64::from(self.sample.is_some()),
+        );
+        out.extend_from_slice(self.stored);
+    }
+}
 
 impl ChunkMap {
     /// About how many bytes of memory the map takes.
@@ -47,7 +87,7 @@ impl ChunkMap {
         self.chunk_bytes + self.chunks.len() * CHUNK_OVERHEAD_BYTES
     }
 
-    pub(crate) fn get(&self, name: &[u8]) -> Option<&[u8]> {
+    pub(crate) fn get(&self, name: &[u8]) -> Option<ChunkPayload<'_>> {
         let (bound, chunk) = self.chunks.range::<[u8], _>(up_to(name)).next_back()?;
         let mut cursor = ChunkCursor::new(bound, chunk);
         cursor.skip_before(name);
@@ -75,7 +115,7 @@ impl ChunkMap {
     pub(crate) fn set(&mut self, name: &[u8], payload: Option<&[&[u8]]>) {
         let Some((bound, chunk)) = self.chunks.range_mut::<[u8], _>(up_to(name)).next_back() else {
             if payload.is_some() {
-                self.add_chunk(&[], []);
+                self.add_chunk(&[], std::iter::empty());
                 self.set(name, payload);
             }
             return;
@@ -134,12 +174,17 @@ impl ChunkMap {
         }
     }
 
-    fn add_chunk<'a>(&mut self, bound: &[u8], entries: impl IntoIterator<Item = ChunkEntry<'a>>) {
-        let (out, mut before) = (&mut self.buffer, DeltaName::new(bound));
+    fn add_chunk<'a>(&mut self, bound: &[u8], entries: impl Iterator<Item = ChunkEntry<'a>>) {
+        let (mut entries, out) = (entries.peekable(), &mut self.buffer);
+        let as_sample = |bytes: &[u8]| DeltaName::new(if is_sampled(bytes) { bytes } else { &[] });
+        let sample = (entries.peek()).map_or(as_sample(&[]), |(_, first)| first.read(as_sample));
         out.clear();
-        out.push(0);
+        out.extend([0, sample.as_ref().len() as u8]);
+        out.extend_from_slice(sample.as_ref());
+        let mut before = DeltaName::new(bound);
         for (name, payload) in entries {
-            put_entry(out, before.as_ref(), name.as_ref(), &[payload]);
+            put_delta(out, before.as_ref(), name.as_ref());
+            payload.read(|bytes| put_payload(out, sample.as_ref(), &[bytes]));
             (out[0], before) = (out[0] + 1, name);
         }
         self.chunk_bytes += out.len();
@@ -177,43 +222,70 @@ fn spliced(
     out[0] = out[0] + u8::from(payload.is_some()) - u8::from(was_there);
     let mut before = before.as_ref();
     if let Some(payload) = payload {
-        put_entry(out, before, name, payload);
+        put_delta(out, before, name);
+        put_payload(out, cursor.sample, payload);
         before = name;
     }
     // The entry behind the change has a new predecessor.
     if let Some(next) = next {
-        put_entry(out, before, cursor.name.as_ref(), &[next]);
+        put_delta(out, before, cursor.name.as_ref());
+        next.put(out);
     }
     out.extend_from_slice(cursor.rest);
     Some(place)
 }
 
-fn put_entry(out: &mut Vec<u8>, before: &[u8], name: &[u8], payload: &[&[u8]]) {
-    put_delta(out, before, name);
-    varint::put(out, payload.iter().map(|part| part.len() as u64).sum());
-    payload.iter().for_each(|part| out.extend_from_slice(part));
+/// Whether a payload may be a sample, or a delta from one.
+fn is_sampled(payload: &[u8]) -> bool {
+    SAMPLED_BYTES.contains(&payload.len())
+}
+
+/// Appends a payload that is given in parts, as a delta from `sample` if that is shorter.
+fn put_payload(out: &mut Vec<u8>, sample: &[u8], parts: &[&[u8]]) {
+    let (start, length) = (out.len(), parts.iter().map(|part| part.len()).sum());
+    if !sample.is_empty() && SAMPLED_BYTES.contains(&length) {
+        let mut whole = SmallVec::<[u8; *SAMPLED_BYTES.end()]>::new();
+        parts.iter().for_each(|part| whole.extend_from_slice(part));
+        out.push(0);
+        put_delta(out, sample, &whole);
+        let delta = out.len() - start - 1;
+        if delta < length.min(DELTA_BYTES_LIMIT) {
+            out[start] = (delta as u8) << 1 | 1;
+            return;
+        }
+        out.truncate(start);
+    }
+    varint::put(out, (length as u64) << 1);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
 /// Reads the entries of one chunk.
 struct ChunkCursor<'a> {
     /// The name of the last entry that was read, or else the chunk's bound.
     name: DeltaName,
+    sample: &'a [u8],
     rest: &'a [u8],
 }
 
 impl<'a> ChunkCursor<'a> {
     fn new(bound: &[u8], chunk: &'a [u8]) -> Self {
+        let (sample, rest) = chunk[2..].split_at(chunk[1].into());
         Self {
             name: DeltaName::new(bound),
-            rest: &chunk[1..],
+            sample,
+            rest,
         }
     }
 
     /// Reads an entry, and returns its payload.
-    fn advance(&mut self) -> Option<&'a [u8]> {
+    fn advance(&mut self) -> Option<ChunkPayload<'a>> {
         (!self.rest.is_empty()).then(|| {
             self.name.advance(&mut self.rest);
-            varint::take_bytes(&mut self.rest)
+            let length = varint::take(&mut self.rest) as usize;
+            ChunkPayload {
+                stored: self.rest.split_off(..length >> 1).unwrap_or_default(),
+                sample: (length & 1 == 1).then_some(self.sample),
+            }
         })
     }
 
@@ -267,7 +339,9 @@ mod tests {
         for step in 0..24_000 {
             let (mut name, grows) = (name(&mut rng), step / 4_000 % 2 == 0);
             if rng.random_bool(if grows { 0.8 } else { 0.05 }) {
-                let payload = vec![step as u8; [0, 1, 20, 20, 900][rng.random_range(0..5)]];
+                let mut payload = vec![7; [0, 1, 20, 25, 128, 129, 900][rng.random_range(0..7)]];
+                let changed = rng.random_range(0..=payload.len());
+                rng.fill(&mut payload[changed..]);
                 let (front, back) = payload.split_at(payload.len() / 3);
                 map.set(&name, Some(&[front, back]));
                 tree.insert(name.clone(), payload);
@@ -278,15 +352,34 @@ mod tests {
                 tree.remove(&name);
             }
             for name in [name, self::name(&mut rng)] {
-                assert_eq!(map.get(&name), tree.get(&name).map(Vec::as_slice));
+                let bytes = |of: ChunkPayload<'_>| of.read(<[u8]>::to_vec);
+                assert_eq!(map.get(&name).map(bytes).as_ref(), tree.get(&name));
                 let found = map
                     .from(&name)
-                    .map(|(name, of)| (name.as_ref().to_vec(), of));
-                let right = tree.range(name..).map(|(name, of)| (name.clone(), &of[..]));
+                    .map(|(name, of)| (name.as_ref().to_vec(), bytes(of)));
+                let right = tree
+                    .range(name..)
+                    .map(|(name, of)| (name.clone(), of.clone()));
                 assert!(found.take(40).eq(right.take(40)), "step {step}");
             }
         }
         assert_eq!((tree.len(), map.bytes()), (0, 0));
+    }
+
+    #[test]
+    fn what_payloads_have_in_common_is_stored_once_in_a_chunk() {
+        let bytes_with = |payload: fn(u32) -> String| {
+            let mut map = ChunkMap::default();
+            for n in 0..10_000_u32 {
+                map.set(
+                    &n.wrapping_mul(0x9e37_79b9).to_be_bytes(),
+                    Some(&[payload(n).as_bytes()]),
+                );
+            }
+            map.bytes() / 10_000
+        };
+        let alike = bytes_with(|n| format!(r#"{{"event":"click","page":"home","user":{n:05}}}"#));
+        assert!(alike < bytes_with(|_| String::new()) + 16, "{alike}");
     }
 
     #[test]

@@ -12,7 +12,7 @@ mod row_map;
 mod segmented;
 mod varint;
 
-pub(super) use chunk_map::{ChunkEntry, ChunkMap};
+pub(super) use chunk_map::{ChunkEntry, ChunkMap, ChunkPayload};
 pub(super) use key_order::KeyOrder;
 pub(super) use name_delta::{DELTA_NAME_BYTES_MAX, DeltaName, put_delta};
 pub(super) use name_map::NameMap;
