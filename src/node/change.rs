@@ -145,6 +145,26 @@ pub(crate) fn decide(
     })
 }
 
+/// The outcome of a change whose caller has not asked for the `long` value. The reply has an empty value in
+/// its place, because a reply travels between nodes and through the log of decisions.
+pub(crate) fn decide_of_long(
+    change: Change,
+    long: &Version,
+    wall_ms: u64,
+    limits: RowLimits,
+) -> Result<Decision, RequestError> {
+    let is_of_expiry = matches!(
+        change,
+        Change::End { .. } | Change::EndAfter { .. } | Change::Persist
+    );
+    let mut decision = decide(change, Some(long.clone()), wall_ms, limits)?;
+    decision.changed.before = Some(Bytes::new());
+    if is_of_expiry {
+        decision.changed.length = long.length();
+    }
+    Ok(decision)
+}
+
 /// The sum of `before` and `amount`.
 pub(crate) fn sum(
     before: Option<&[u8]>,

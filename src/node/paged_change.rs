@@ -1,5 +1,6 @@
 //! `APPEND`, `SETRANGE`, `SETBIT` and `BITFIELD` on a long string: they write only the pages that they
 //! change, and the string's [head](PagedHead). The first such change divides the string into pages.
+//! So does the first renewal of its expiry, after which a renewal writes only the head.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -56,6 +57,34 @@ impl<'a> PagedChange<'a> {
             length,
             stored: StringPages::of(copy.rows(), row, head),
             undivided,
+            pages: BTreeMap::new(),
+        })
+    }
+
+    /// Begins to divide a long string that gets a new expiry time in place of an earlier one. A string that
+    /// gets its first one stays whole, because most such strings are never renewed.
+    pub(crate) fn of_renewal(
+        copy: &'a Partition,
+        row: &'a [u8],
+        current: &Version,
+        ends_at_ms: u64,
+    ) -> Option<Self> {
+        if current.expire_at_ms.is_none()
+            || current.head().is_some()
+            || row.len() > PAGED_KEY_BYTES_MAX
+        {
+            return None;
+        }
+        let head = PagedHead {
+            ends_at_ms: Some(ends_at_ms),
+            ..first_head(copy, Some(current))
+        };
+        Some(Self {
+            row,
+            head,
+            length: current.length(),
+            stored: StringPages::of(copy.rows(), row, head),
+            undivided: Some(current.value.clone()),
             pages: BTreeMap::new(),
         })
     }
@@ -144,7 +173,7 @@ impl<'a> PagedChange<'a> {
         Ok(vacant.insert((bytes[..kept].to_vec(), false)))
     }
 
-    fn into_writes(mut self) -> Result<Writes, StoreError> {
+    pub(crate) fn into_writes(mut self) -> Result<Writes, StoreError> {
         for bounds in pages_of(0..self.undivided.as_ref().map_or(0, Bytes::len)) {
             let (page, is_changed) = self.page(bounds.start)?;
             *is_changed = page.iter().any(|byte| *byte != 0);

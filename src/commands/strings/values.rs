@@ -1,10 +1,13 @@
 //! One value per key: read it, replace it, take it.
 
 use bytes::Bytes;
+use netdb_core::object::UNPAGED_BYTES_MAX;
 use netdb_node::change::{Change, Changed, OnlyIf, SetExpiry};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
+use netdb_server::failure::Failure;
+use netdb_server::primary::LaterProgram;
 use netdb_server::spec::{Arg, Args, BatchContext, Keys, LaneBy, Outcome, Pipelining, Spec};
 
 use super::compared::{holds, set_compares};
@@ -158,16 +161,42 @@ fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
     let Some(change) = expiry_change(args, context.wall_ms())? else {
         return get(context, args);
     };
-    let key = args.take(1);
-    context.release().begin(|worker| async move {
+    let (command, key) = (args.all().to_vec(), args.take(1));
+    let context = context.release();
+    let mut program = LaterProgram::of(context, &key);
+    context.begin(|worker| async move {
         // The read fails if the key holds a collection, which would otherwise get the expiry.
         let read = found(worker.read(Request::Get { key: key.clone() }).await?);
-        let before = changed(worker.run(Request::Update { key, change }).await?).before;
-        // A change of the expiry does not read the pages of a long string, and returns an empty
-        // value for it. The value of the read is used then.
-        let or_read = |value: Bytes| read.filter(|_| value.is_empty()).unwrap_or(value);
-        Ok(value_or_null(before.map(or_read)))
+        // The reply to a change leaves a long value out, so only a program can read that value in one
+        // step with the change.
+        if read
+            .as_ref()
+            .is_some_and(|value| value.len() > UNPAGED_BYTES_MAX)
+            && let Some(reply) = run_as_one(program.take(), &command).await?
+        {
+            return Ok(reply);
+        }
+        let Changed { before, length, .. } =
+            changed(worker.run(Request::Update { key, change }).await?);
+        let is_left_out = length > 0 && before.as_ref().is_some_and(Bytes::is_empty);
+        if !is_left_out {
+            return Ok(value_or_null(before));
+        }
+        let reply = run_as_one(program, &command).await?;
+        Ok(reply.unwrap_or_else(|| value_or_null(read)))
     })
+}
+
+/// The reply of the primary to a command; none if the command is to run here.
+async fn run_as_one(
+    program: Option<LaterProgram>,
+    command: &[Bytes],
+) -> Result<Option<Value>, Failure> {
+    let Some(program) = program else {
+        return Ok(None);
+    };
+    let replies = program.run(vec![command.to_vec()]).await?;
+    Ok(replies.and_then(|mut replies| replies.pop()))
 }
 
 fn getset(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {

@@ -1,7 +1,7 @@
 //! Changes of a value, and requests about all keys of a database.
 
 use bytes::Bytes;
-use netdb_core::object::{Namespace, borrowed_value_row};
+use netdb_core::object::{Namespace, UNPAGED_BYTES_MAX, borrowed_value_row};
 use netdb_replication::{
     CLEARED_MAX, Change, Changed, ExpiryCondition, NamespaceRequest, OnlyIf, Reply, RequestError,
     SetExpiry,
@@ -10,8 +10,8 @@ use netdb_store::{InjectedFault, KnownRow, Write, whole_version};
 
 use super::Executor;
 use super::keys::scan;
-use crate::change::{Decision, decide};
-use crate::collections::clear::{beside_value, some_of_all};
+use crate::change::{Decision, decide, decide_of_long};
+use crate::collections::clear::{Writes, beside_value, some_of_all};
 use crate::paged_change::PagedChange;
 use crate::shard::task::{Outcome, Task};
 
@@ -71,19 +71,24 @@ impl Executor<'_> {
                 _ => return Err(RequestError::WrongType),
             }
         } else if let Some(paged) = PagedChange::of(partition, &name, current.as_ref(), &change) {
-            let (mut writes, changed) = paged.plan(&change, limits)?;
-            if !writes.is_empty() {
-                let hidden = beside_value(partition, &key, None, wall_ms, self.policy.may_cut)?;
-                writes.append(&mut hidden.unwrap_or_default());
+            let (writes, changed) = paged.plan(&change, limits)?;
+            return self.write_pages(task, &key, writes, changed);
+        } else if matches!(change, Change::Take | Change::Set { is_swap: true, .. }) {
+            let whole = current.map(|of| whole_version(partition.rows(), &name, of));
+            decide(change, whole.transpose()?, wall_ms, limits)?
+        } else if let Some(long) = current
+            .take_if(|of| of.length() > UNPAGED_BYTES_MAX && !matches!(change, Change::Bits(_)))
+        {
+            let decision = decide_of_long(change, &long, wall_ms, limits)?;
+            if let Some(Write::End {
+                expire_at_ms: Some(at_ms),
+            }) = decision.write
+                && let Some(paged) = PagedChange::of_renewal(partition, &name, &long, at_ms)
+            {
+                return self.write_pages(task, &key, paged.into_writes()?, decision.changed);
             }
-            return self.write_all(task, writes, |dot| {
-                Reply::Changed(Changed { dot, ..changed })
-            });
+            decision
         } else {
-            if matches!(change, Change::Take | Change::Set { is_swap: true, .. }) {
-                current =
-                    (current.map(|of| whole_version(partition.rows(), &name, of))).transpose()?;
-            }
             decide(change, current, wall_ms, limits)?
         };
         match write {
@@ -97,6 +102,24 @@ impl Executor<'_> {
             }
             None => Ok(Some(Reply::Changed(changed))),
         }
+    }
+
+    /// Writes the head and pages of a string, and deletes the elements that its value has hidden.
+    fn write_pages(
+        &mut self,
+        task: &mut Task<'_>,
+        key: &Bytes,
+        mut writes: Writes,
+        changed: Changed,
+    ) -> Outcome {
+        if !writes.is_empty() {
+            let wall_ms = task.call.now().wall_ms;
+            let hidden = beside_value(self.copy(), key, None, wall_ms, self.policy.may_cut)?;
+            writes.append(&mut hidden.unwrap_or_default());
+        }
+        self.write_all(task, writes, |dot| {
+            Reply::Changed(Changed { dot, ..changed })
+        })
     }
 
     /// Runs a request about all keys of a namespace.

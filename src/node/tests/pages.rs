@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 
 use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering};
 use crate::Node;
-use crate::change::{Change, Changed, ExpiryCondition};
+use crate::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
 use crate::request::{Consistency, Reply, Request};
 
 const KEY: Bytes = Bytes::from_static(b"key");
@@ -87,16 +87,72 @@ fn a_small_change_of_a_long_string_sends_one_page() {
         offset: 5_000,
         bytes: "new".into(),
     };
+    let (_, sent) = sent_for(&mut nodes, change);
+    assert!((4_096..6_000).contains(&sent), "{sent}");
+    for (value, _) in nodes.states() {
+        assert_eq!(value.unwrap()[4_999..5_004], *b"\x07new\x07");
+    }
+}
+
+/// The reply to a change, and the bytes that the nodes send each other for it.
+fn sent_for(nodes: &mut TestCluster, change: Change) -> (Changed, usize) {
     let request = Request::Update { key: KEY, change };
-    nodes.submit(PRIMARY, request, Consistency::default());
-    let mut sent = 0;
+    let (reply, mut sent) = (nodes.submit(0, request, Consistency::default()), 0);
     nodes.deliver_if(|message| {
         sent += netdb_core::codec::encode(message).unwrap().len();
         true
     });
-    assert!((4_096..6_000).contains(&sent), "{sent}");
-    for (value, _) in nodes.states() {
-        assert_eq!(value.unwrap()[4_999..5_004], *b"\x07new\x07");
+    match reply.or_else(|| Some(nodes.replies.pop()?.1)) {
+        Some(Reply::Changed(changed)) => (changed, sent),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_long_string_that_is_renewed_again_and_again_is_not_sent_again() {
+    let mut nodes = pair();
+    let value = Vec::from_iter((0..LONG).map(|at| (at / 1_000) as u8));
+    nodes.ask_at(0, put(value.clone()), Consistency::default());
+    let sent = [1_000, 2_000, 3_000, 5_000].map(|after_ms| {
+        let at_ms = START_MS + after_ms;
+        let (changed, sent) = sent_for(
+            &mut nodes,
+            Change::End {
+                at_ms,
+                only_if: ExpiryCondition::Any,
+            },
+        );
+        assert!(changed.done);
+        sent
+    });
+    assert!(sent[0].max(sent[1]) < LONG + LONG / 8, "{sent:?}");
+    assert!(sent[2].max(sent[3]) < 1_000, "{sent:?}");
+    nodes.pass(4);
+    assert!(
+        nodes
+            .states()
+            .iter()
+            .all(|state| state.0.as_deref() == Some(&value[..]))
+    );
+    nodes.pass(20);
+    assert_eq!(nodes.states(), [(None, 0), (None, 0)]);
+    assert_eq!(nodes.expired, [KEY]);
+}
+
+#[test]
+fn a_conditional_write_does_not_send_the_long_value_that_it_finds() {
+    for (only_if, is_done) in [(OnlyIf::Absent, false), (OnlyIf::Present, true)] {
+        let mut nodes = pair();
+        nodes.ask_at(0, put(vec![7; LONG]), Consistency::default());
+        let change = Change::Set {
+            value: "v".into(),
+            ends: SetExpiry::Never,
+            only_if,
+            is_swap: false,
+        };
+        let (changed, sent) = sent_for(&mut nodes, change);
+        assert_eq!((changed.done, changed.before.is_some()), (is_done, true));
+        assert!(sent < 1_000, "{sent}");
     }
 }
 

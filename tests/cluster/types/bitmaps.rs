@@ -99,6 +99,27 @@ fn only_changes_of_bitmaps_are_published() {
     }
 }
 
+/// `GETEX` has given its expiry time to the value that it returns, whatever a `SET` does beside it.
+#[test]
+fn getex_of_a_long_string_renews_the_value_that_it_returns() {
+    let cluster = Cluster::start(3);
+    cluster.await_whole();
+    let [old, new] = ["a", "b"].map(|letter| letter.repeat(20_000));
+    let replace = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('APPEND', KEYS[1], 'b')";
+    for round in 0..60 {
+        call(&cluster.nodes[0], &format!("SET k {old}"));
+        call(&cluster.nodes[0], "APPEND k a");
+        let mut writer = cluster.nodes[(round + 1) % 3].connect();
+        let found = thread::scope(|scope| {
+            scope.spawn(|| writer.call(&["EVAL", replace, "1", "k", &new]).unwrap());
+            call(&cluster.nodes[round % 3], "GETEX k EX 1000")
+        });
+        let has_expiry = call(&cluster.nodes[0], "TTL k") != Value::Integer(-1);
+        let right = if has_expiry { "b" } else { "a" }.repeat(20_001);
+        assert!(found == Value::bulk(right), "round {round}: {has_expiry}");
+    }
+}
+
 #[test]
 fn all_commands_see_the_whole_of_a_string_with_pages() {
     let cluster = Cluster::start(3);
