@@ -322,12 +322,15 @@ fn note_uses(context: &Context<'_>, row: &Spec, args: &Args) {
 fn show(context: &Context<'_>, row: &Spec, args: &Args) {
     let is_hidden = row.is(CommandFlags::ADMIN | CommandFlags::NO_AUTH | CommandFlags::UNSHOWN);
     let (shared, session) = (context.shared, &context.session);
-    let line = match context.node.is_in_turn() {
-        _ if is_hidden => return,
-        // A command that the primary runs is shown by the node of its client, not here.
-        true if !session.is_scripted => return,
-        true => described(session.database, "lua", args.all()),
-        false => described(session.database, session.record.addr(), args.all()),
+    let is_in_turn = context.node.is_in_turn();
+    // A command that the primary runs is shown by the node of its client, not here.
+    if is_hidden || is_in_turn && !session.is_scripted {
+        return;
+    }
+    let line = if is_in_turn {
+        described(session.database, "lua", args.all())
+    } else {
+        described(session.database, session.record.addr(), args.all())
     };
     match session.monitoring_tracer() {
         Some(tracer) => tracer.add_line(line),

@@ -349,14 +349,17 @@ impl<'a> Pages<'a> {
         };
         // In a turn no rank shifts, and the order of a sorted set is read without its rows.
         let is_by_rank = collection.kind == CollectionKind::SortedSet && worker.node().is_in_turn();
-        let read = move || match is_by_rank {
-            true => CollectionRead::Range {
-                stretch: Stretch::ALL,
-                from: Side::First,
-                skip: from,
-                count: count as u64,
-            },
-            false => CollectionRead::Page { from, count },
+        let read = move || {
+            if is_by_rank {
+                CollectionRead::Range {
+                    stretch: Stretch::ALL,
+                    from: Side::First,
+                    skip: from,
+                    count: count as u64,
+                }
+            } else {
+                CollectionRead::Page { from, count }
+            }
         };
         let (page, next) = page_within(worker.memory(), || collection.ask(worker, read())).await?;
         self.from = next.or((is_by_rank && page.len() == count).then(|| from + count as u64));

@@ -215,11 +215,13 @@ impl RaftGroup {
                 let is_present = |term: &u64| seat.raft.hear_leader(from, *term);
                 if let Some(term) = message.term().filter(is_present) {
                     seat.election_timer.heard(context.awake, None);
-                    match context.is_insider {
-                        true => seat.held.add((from, term), message, clocks),
-                        false if seat.has_log() => seat.give_up_log(context),
+                    if context.is_insider {
+                        seat.held.add((from, term), message, clocks);
+                    } else if seat.has_log() {
+                        seat.give_up_log(context);
+                    } else {
                         // The primary takes this node for one that has the log.
-                        false => context.tell(from, own),
+                        context.tell(from, own);
                     }
                 }
                 seat.follow_raft(context);

@@ -133,9 +133,10 @@ impl CoalescedCalls {
             // The writes may have taken effect. The reads need no primary.
             Err(error) if !may_work_in_steps(&error) && !error.is_about_length() => {
                 for call in calls {
-                    call.state = match call.only_reads() {
-                        true => CallState::Alone,
-                        false => CallState::Answered(Err(error.clone().into())),
+                    call.state = if call.only_reads() {
+                        CallState::Alone
+                    } else {
+                        CallState::Answered(Err(error.clone().into()))
                     };
                 }
             }

@@ -167,9 +167,12 @@ impl PipelinedCall {
         if pipelining == Pipelining::Long {
             pipelining = Pipelining::Short;
         }
-        let has_primary = || match is_program {
-            true => !requests.lie_apart(&keys),
-            false => requests.can_decide(&keys, context.consistency().write),
+        let has_primary = || {
+            if is_program {
+                !requests.lie_apart(&keys)
+            } else {
+                requests.can_decide(&keys, context.consistency().write)
+            }
         };
         (is_fit && has_primary()).then_some(Self {
             name: row.name,

@@ -99,12 +99,17 @@ impl Spec {
     /// How a call takes part in a pipeline, given whether it [is a program](Self::is_program).
     pub(crate) fn pipelining_of(&self, args: &Args, is_program: bool) -> Pipelining {
         let said = self.pipelining.map_or(Pipelining::Waits, |of| of(args));
-        match is_program {
-            _ if self.blocks.is_some() => Pipelining::Waits,
-            false => said,
-            true if said == Pipelining::Long || !self.has_steps() => Pipelining::Long,
-            true if self.is(CommandFlags::WRITES_ARGUMENTS) && is_short(args) => Pipelining::Long,
-            true => Pipelining::Last,
+        if self.blocks.is_some() {
+            Pipelining::Waits
+        } else if !is_program {
+            said
+        } else if said == Pipelining::Long
+            || !self.has_steps()
+            || self.is(CommandFlags::WRITES_ARGUMENTS) && is_short(args)
+        {
+            Pipelining::Long
+        } else {
+            Pipelining::Last
         }
     }
 }

@@ -132,14 +132,16 @@ impl Needs {
     /// What becomes of the first `count` commands of a batch, which the primary has not run.
     fn after(&self, error: RequestError, count: usize) -> OnPrimary {
         let is_too_large = error == RequestError::TurnTooLarge;
-        let is_final = match self.is_whole_only {
+        let is_final = if self.is_whole_only {
             // Job libraries add any number of jobs in one transaction. If it only adds, it may run
             // in steps: a partial run loses no job.
-            true => !is_too_large || self.takes || self.watches,
+            !is_too_large || self.takes || self.watches
+        } else if error == RequestError::Apart {
             // The watched key may be a version or a lock that guards the other keys, so writes must
             // not run in steps.
-            false if error == RequestError::Apart => self.writes && self.watches,
-            false => !may_work_in_steps(&error) || self.guarded > 0 && !is_too_large,
+            self.writes && self.watches
+        } else {
+            !may_work_in_steps(&error) || self.guarded > 0 && !is_too_large
         };
         match self.guarded {
             _ if is_final => OnPrimary::Ended(Err(error.into())),

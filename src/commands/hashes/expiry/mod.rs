@@ -102,9 +102,12 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("8.0.0")
         .summary("Returns the values of fields, and may set or remove their expiry.")
         .access(&[READ_AND_WRITE])
-        .pipelined(|args| match only_reads(args) {
-            true => Pipelining::Waits,
-            false => unless_long(args, Pipelining::Long),
+        .pipelined(|args| {
+            if only_reads(args) {
+                Pipelining::Waits
+            } else {
+                unless_long(args, Pipelining::Long)
+            }
         })
         .run_in_batch(hgetex),
     RETIMING
