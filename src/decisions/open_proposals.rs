@@ -277,8 +277,11 @@ impl OpenProposals {
         let is_plain = |request: &Request| {
             request.is_plain_write() && !request.counts() && !request.rewrites()
         };
-        if context.has_passed(context.beat(), self.served.max(self.alerted))
+        // A primary that reaches this node and no other owner goes on answering reminders.
+        let has_passed = |since| context.has_passed(context.beat(), since);
+        if has_passed(self.alerted)
             && late.any(|ask| is_plain(&ask.proposal.request))
+            && (has_passed(self.served) || context.replica.has_warnings())
             && !context.breaks(InjectedFault::AwaitClosedLink)
         {
             self.alerted = context.awake;

@@ -60,6 +60,13 @@ fn strikes_then_calm() {
     hold("strikes", &Profile::strikes(), seeds(STRIKE_SEEDS));
 }
 
+/// The primary reaches only a node without a copy, and answers its reminders. That node's push once waited
+/// for the timeout of an election.
+#[test]
+fn a_push_does_not_wait_for_a_primary_that_reaches_no_other_owner() {
+    hold("strikes", &Profile::strikes(), [3_092]);
+}
+
 /// It takes a split in the moment after a newcomer has got its data.
 #[test]
 fn new_owners_must_wait_for_the_earlier_ones() {
