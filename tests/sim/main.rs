@@ -565,6 +565,13 @@ fn slow_disks_then_calm() {
     );
 }
 
+/// The disks become slow in the last second of the weather. They once stayed so, and a slow disk of the
+/// simulator makes no periodic fsync.
+#[test]
+fn the_calm_ends_slow_disks() {
+    hold("slow disks", &Profile::slow_disks(), [3_037]);
+}
+
 /// A node that confirms a write before the disk has it loses the write when it is killed. The
 /// simulator must detect that.
 #[test]

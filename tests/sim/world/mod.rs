@@ -418,6 +418,7 @@ impl World {
             self.nodes[index].skew_ms = 0;
             self.nodes[index].paused_until = Duration::ZERO;
             self.nodes[index].slow_until = Duration::ZERO;
+            self.nodes[index].engine.slow_down(false);
             self.nodes[index].leaving = false;
         }
         self.gather();
