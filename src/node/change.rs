@@ -14,6 +14,10 @@ use netdb_store::Write;
 
 pub use netdb_replication::{Change, Changed, Deadline, ExpiryCondition, OnlyIf, SetExpiry};
 
+/// The longest old value that the reply to a change has although the change has not asked for it. A longer
+/// one would add more to the cost of a decision than running a command as a program does.
+pub const UNASKED_BYTES_MAX: usize = 1024;
+
 /// The outcome of a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decision {

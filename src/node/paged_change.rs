@@ -71,6 +71,7 @@ impl<'a> PagedChange<'a> {
     ) -> Option<Self> {
         if current.expire_at_ms.is_none()
             || current.head().is_some()
+            || current.length() <= UNPAGED_BYTES_MAX
             || row.len() > PAGED_KEY_BYTES_MAX
         {
             return None;

@@ -248,7 +248,7 @@ pub struct Changed {
     pub done: bool,
     /// The value before the change, if there was one. [`Change::Bits`] does not send a long value
     /// back: here is the number that each step has found, in 8 bytes with the highest first.
-    /// Of a long string, only a change that returns the value to its client has the bytes here.
+    /// Of a string of more than 1 KiB, only a change that returns the value to its client has the bytes here.
     pub before: Option<Bytes>,
     /// Length of the value after the change in bytes; 0 if there is no value.
     pub length: usize,

@@ -1,8 +1,8 @@
 //! One value per key: read it, replace it, take it.
 
 use bytes::Bytes;
-use netdb_core::object::UNPAGED_BYTES_MAX;
-use netdb_node::change::{Change, Changed, OnlyIf, SetExpiry};
+
+use netdb_node::change::{Change, Changed, OnlyIf, SetExpiry, UNASKED_BYTES_MAX};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
 use netdb_runtime::Submitted;
@@ -171,7 +171,7 @@ fn getex(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
         // step with the change.
         if read
             .as_ref()
-            .is_some_and(|value| value.len() > UNPAGED_BYTES_MAX)
+            .is_some_and(|value| value.len() > UNASKED_BYTES_MAX)
             && let Some(reply) = run_as_one(program.take(), &command).await?
         {
             return Ok(reply);

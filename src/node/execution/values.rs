@@ -1,7 +1,7 @@
 //! Changes of a value, and requests about all keys of a database.
 
 use bytes::Bytes;
-use netdb_core::object::{Namespace, UNPAGED_BYTES_MAX, borrowed_value_row};
+use netdb_core::object::{Namespace, borrowed_value_row};
 use netdb_replication::{
     CLEARED_MAX, Change, Changed, ExpiryCondition, NamespaceRequest, OnlyIf, Reply, RequestError,
     SetExpiry,
@@ -10,7 +10,7 @@ use netdb_store::{InjectedFault, KnownRow, Write, whole_version};
 
 use super::Executor;
 use super::keys::scan;
-use crate::change::{Decision, decide, decide_of_long};
+use crate::change::{Decision, UNASKED_BYTES_MAX, decide, decide_of_long};
 use crate::collections::clear::{Writes, beside_value, some_of_all};
 use crate::paged_change::PagedChange;
 use crate::shard::task::{Outcome, Task};
@@ -77,7 +77,7 @@ impl Executor<'_> {
             let whole = current.map(|of| whole_version(partition.rows(), &name, of));
             decide(change, whole.transpose()?, wall_ms, limits)?
         } else if let Some(long) = current
-            .take_if(|of| of.length() > UNPAGED_BYTES_MAX && !matches!(change, Change::Bits(_)))
+            .take_if(|of| of.length() > UNASKED_BYTES_MAX && !matches!(change, Change::Bits(_)))
         {
             let decision = decide_of_long(change, &long, wall_ms, limits)?;
             if let Some(Write::End {

@@ -140,6 +140,21 @@ fn a_long_string_that_is_renewed_again_and_again_is_not_sent_again() {
 }
 
 #[test]
+fn a_change_of_a_string_without_pages_sends_it_once() {
+    let end = Change::End {
+        at_ms: START_MS + 1_000,
+        only_if: ExpiryCondition::Any,
+    };
+    let mut nodes = pair();
+    nodes.ask_at(0, put(vec![7; 8_000]), Consistency::default());
+    for change in [end.clone(), end, append("x"), Change::Persist] {
+        let (_, sent) = sent_for(&mut nodes, change);
+        assert!((8_000..9_000).contains(&sent), "{sent}");
+    }
+    assert_eq!(nodes.states().map(|state| state.1), [1, 1]);
+}
+
+#[test]
 fn a_conditional_write_does_not_send_the_long_value_that_it_finds() {
     for (only_if, is_done) in [(OnlyIf::Absent, false), (OnlyIf::Present, true)] {
         let mut nodes = pair();
