@@ -38,6 +38,9 @@ TYPES = {
     "string": ("SET K old EX 9000", [
         "SET K V EX 7000", "SET K V NX", "SET K V XX", "SET K V KEEPTTL", "SET K V GET", "GETDEL K",
         "GETEX K EX 3000", "APPEND K V", "SETRANGE K 1 V", "SETBIT K 3 1", "MSET K V L V", "MSETNX K V L V"]),
+    # A renewal of its expiry divides this string into pages.
+    "long string": (f"SET K {'x' * 17_000} EX 9000", [
+        "SET K V EX 7000", "SET K V NX", "SET K V KEEPTTL", "GETDEL K", "GETEX K EX 3000", "GETEX K PERSIST", "APPEND K V"]),
     "number": ("INCRBY K 5", ["INCR K", "INCRBYFLOAT K 0.5", "SET K 100", "GETSET K 200", "GETDEL K", "APPEND K 1"]),
     "set": ("SADD K a b", [
         "SADD K a", "SADD K c", "SADD K c d", "SREM K a", "SREM K c", "SREM K a b", "SMOVE K L a",
