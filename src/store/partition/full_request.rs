@@ -183,7 +183,7 @@ impl Partition {
     }
 }
 
-/// Whether this copy is whole, and another copy with this clock can add nothing to it.
+/// Whether `rows` are whole, and another copy with this clock can add nothing to them.
 fn is_covering(rows: &Rows, clock: &Clock) -> bool {
     let mut advance = Advance::new(rows.clock());
     advance.join(clock);

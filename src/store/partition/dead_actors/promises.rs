@@ -58,7 +58,7 @@ impl Closings {
         self.frozen.contains_key(&actor)
     }
 
-    /// Commits a batch that may close actors, or changes the marks. A closed actor is frozen no longer.
+    /// Commits a batch that may close, freeze or thaw actors, or add peers. A closed actor is frozen no longer.
     pub(in crate::partition) fn commit(
         &mut self,
         rows: &mut Rows,

@@ -122,12 +122,9 @@ impl<'a> Sealer<'a> {
             let mut voices = self.closings.voices();
             voices.any(|voice| voice.frozen.contains_key(&actor))
         };
-        let dead = self
-            .known()
-            .interest()
-            .into_iter()
-            .filter(|a| self.known().is_dead(*a));
-        let ready = dead.filter(|&actor| spreads(actor) || self.known().is_same_everywhere(actor));
+        let known = self.known();
+        let dead = known.interest().into_iter().filter(|a| known.is_dead(*a));
+        let ready = dead.filter(|&actor| spreads(actor) || known.is_same_everywhere(actor));
         let frozen = ready.map(|actor| (actor, true)).collect();
         self.commit_marks(frozen, Vec::new())
     }

@@ -113,6 +113,7 @@ impl Rows {
             rows: ROWS_MAX,
             bytes: self.options.delta_bytes,
         };
+        // After the last rows, the caller joins the clock: see `end_arrival`.
         let Some((keys, next)) = arrival.next_keys(self.engine.reader(), self.id, piece)? else {
             return Ok(TakenIn::Some);
         };

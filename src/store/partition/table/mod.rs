@@ -72,7 +72,7 @@ pub(super) struct RowTable {
     residuals_from: RefCell<BTreeMap<ActorId, u64>>,
     /// How many reads have failed.
     unread: Cell<u64>,
-    /// Rows may contain dots of this clock before the partition's clock does: see `sync::taking_in`.
+    /// Rows may contain dots of this clock before the partition's clock does: see `rows::taking_in`.
     ahead: Option<Clock>,
 }
 
