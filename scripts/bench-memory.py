@@ -7,6 +7,7 @@ a server have their sizes. Needs redis-server in PATH, and NETDB_BIN.
 
 import argparse
 import importlib
+import secrets
 from contextlib import ExitStack
 
 from harness.nodes import Node
@@ -16,17 +17,21 @@ from harness.servers import redis_command, start_server
 
 sizes = importlib.import_module("test-sizes")
 
-WORD = "v" * 16
+
+def word():
+    """16 bytes that differ from those of the neighbours, because a node stores equal bytes only once."""
+    return secrets.token_hex(8)
+
 
 # The command that adds the n-th key or element.
 SHAPES = {
     "string of 100 bytes": lambda n: f"SET key:{n:012} {'x' * 100}",
     "counter": lambda n: f"INCR key:{n:012}",
-    "item of 16 bytes, one list": lambda n: f"LPUSH list {WORD}",
-    "item of 16 bytes, lists of 4": lambda n: f"LPUSH list:{n // 4:012} {WORD}",
-    "field of 16 bytes, hashes of 8": lambda n: f"HSET hash:{n // 8:012} field{n % 8} {WORD}",
+    "item of 16 bytes, one list": lambda n: f"LPUSH list {word()}",
+    "item of 16 bytes, lists of 4": lambda n: f"LPUSH list:{n // 4:012} {word()}",
+    "field of 16 bytes, hashes of 8": lambda n: f"HSET hash:{n // 8:012} field{n % 8} {word()}",
     "member of one sorted set": lambda n: f"ZADD board {n * 7919 % 200_000} member:{n:09}",
-    "entry of 16 bytes, one stream": lambda n: f"XADD log * f {WORD}",
+    "entry of 16 bytes, one stream": lambda n: f"XADD log * f {word()}",
 }
 
 
