@@ -67,8 +67,14 @@ impl<'a> PagedChange<'a> {
         copy: &'a Partition,
         row: &'a [u8],
         current: &Version,
-        ends_at_ms: u64,
+        write: &Write,
     ) -> Option<Self> {
+        let &Write::End {
+            expire_at_ms: ends_at_ms @ Some(_),
+        } = write
+        else {
+            return None;
+        };
         if current.expire_at_ms.is_none()
             || current.head().is_some()
             || current.length() <= UNPAGED_BYTES_MAX
@@ -77,7 +83,7 @@ impl<'a> PagedChange<'a> {
             return None;
         }
         let head = PagedHead {
-            ends_at_ms: Some(ends_at_ms),
+            ends_at_ms,
             ..first_head(copy, Some(current))
         };
         Some(Self {

@@ -256,9 +256,7 @@ impl RaftGroup {
                 (self.proposals).reminded(context.awake, reminder, has_all, works);
             }
             (WithinGroup::Results(results), _) => {
-                for result in results {
-                    self.proposals.rule(context, from, result);
-                }
+                (results.into_iter()).for_each(|one| self.proposals.rule(context, from, one));
             }
             (WithinGroup::HandOver(term), Some(lead)) if lead.term() == term => {
                 (seat.dismissal, self.fitness.1) = (Some((term, context.awake)), None);

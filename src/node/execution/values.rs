@@ -1,7 +1,7 @@
 //! Changes of a value, and requests about all keys of a database.
 
 use bytes::Bytes;
-use netdb_core::object::{Namespace, borrowed_value_row};
+use netdb_core::object::{Namespace, Version, borrowed_value_row};
 use netdb_replication::{
     CLEARED_MAX, Change, Changed, ExpiryCondition, NamespaceRequest, OnlyIf, Reply, RequestError,
     SetExpiry,
@@ -76,15 +76,10 @@ impl Executor<'_> {
         } else if matches!(change, Change::Take | Change::Set { is_swap: true, .. }) {
             let whole = current.map(|of| whole_version(partition.rows(), &name, of));
             decide(change, whole.transpose()?, wall_ms, limits)?
-        } else if let Some(long) = current
-            .take_if(|of| of.length() > UNASKED_BYTES_MAX && !matches!(change, Change::Bits(_)))
-        {
+        } else if let Some(long) = current.take_if(|of| is_left_out(of, &change)) {
             let decision = decide_of_long(change, &long, wall_ms, limits)?;
-            if let Some(Write::End {
-                expire_at_ms: Some(at_ms),
-            }) = decision.write
-                && let Some(paged) = PagedChange::of_renewal(partition, &name, &long, at_ms)
-            {
+            let renewal = |write| PagedChange::of_renewal(partition, &name, &long, write);
+            if let Some(paged) = decision.write.as_ref().and_then(renewal) {
                 return self.write_pages(task, &key, paged.into_writes()?, decision.changed);
             }
             decision
@@ -163,4 +158,10 @@ impl Executor<'_> {
         let next = next.map(|row| namespace.skip_from(row));
         self.write_all(task, writes, |dot| Reply::Emptied { dot, next })
     }
+}
+
+/// Whether the reply to a change leaves the `current` value out. The reply to a change of bits has the
+/// numbers that were found in place of the value.
+fn is_left_out(current: &Version, change: &Change) -> bool {
+    current.length() > UNASKED_BYTES_MAX && !matches!(change, Change::Bits(_))
 }

@@ -59,7 +59,7 @@ impl Closings {
     }
 
     /// Commits a batch that may close, freeze or thaw actors, or add peers. A closed actor is frozen no longer.
-    pub(in crate::partition) fn commit(
+    pub(crate) fn commit(
         &mut self,
         rows: &mut Rows,
         log: &mut DotLog,

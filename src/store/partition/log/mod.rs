@@ -26,7 +26,7 @@ const MARKS: u32 = 8;
 ///
 /// Invariant: every dot of the clock without a row here is at or below the floor.
 #[derive(Debug, Default)]
-pub(super) struct DotLog {
+pub(crate) struct DotLog {
     /// The key of each dot; none for a void dot. No `ActorLog` is empty.
     rows: BTreeMap<ActorId, ActorLog>,
 

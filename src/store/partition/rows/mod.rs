@@ -8,6 +8,9 @@
 pub(super) mod advance;
 pub(super) mod arrival;
 mod committer;
+#[cfg(any(test, feature = "testing"))]
+#[path = "../tests/forging.rs"]
+mod forging;
 mod loss;
 mod read;
 mod removal;
@@ -15,8 +18,6 @@ mod removing;
 mod step;
 mod survivors;
 mod taking_in;
-#[cfg(any(test, feature = "testing"))]
-mod testing;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

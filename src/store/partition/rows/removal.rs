@@ -170,52 +170,52 @@ impl Rows {
     /// writes the deleter lacked, the other rows of the range are not read.
     pub(super) fn find_survivors(&mut self, unseen: Option<&[Bytes]>) {
         // A read error is ignored, because the removal meets the same row and reports the error.
-        let found = self.read_survivors(unseen).unwrap_or_default();
+        let found = read_survivors(self, unseen).unwrap_or_default();
         if let Some(removing) = &mut self.removing {
             removing.set_survivors(found);
         }
     }
+}
 
-    fn read_survivors(&self, unseen: Option<&[Bytes]>) -> Result<Option<Survivors>, StoreError> {
-        let Some((range, collection)) = self
-            .removed_range()
-            .and_then(|range| Some((range, Name::collection_of(&range.after)?)))
-        else {
-            return Ok(None);
-        };
-        if unseen.is_some() && !self.can_hide(collection)?
-            || range.until != Some(behind_elements(collection))
-            || self.table.elements(collection)?.rows > HIDDEN_ROWS_MAX
-        {
-            return Ok(None);
+fn read_survivors(copy: &Rows, unseen: Option<&[Bytes]>) -> Result<Option<Survivors>, StoreError> {
+    let Some((range, collection)) = copy
+        .removed_range()
+        .and_then(|range| Some((range, Name::collection_of(&range.after)?)))
+    else {
+        return Ok(None);
+    };
+    if unseen.is_some() && !copy.can_hide(collection)?
+        || range.until != Some(behind_elements(collection))
+        || copy.table.elements(collection)?.rows > HIDDEN_ROWS_MAX
+    {
+        return Ok(None);
+    }
+    let mut after = Bytes::copy_from_slice(collection);
+    let mut left = Survivors::none_of(after.clone());
+    for name in unseen.into_iter().flatten() {
+        left.follow(name, Some(&copy.row(name)?));
+    }
+    loop {
+        let mut rows = copy
+            .engine
+            .reader()
+            .rows(copy.id, Some(&after), Piece::SCAN)?;
+        rows.retain(|(name, _)| {
+            name.starts_with(collection) && !(unseen.is_some() && range.contains(name))
+        });
+        if rows.is_empty() {
+            return Ok(Some(left));
         }
-        let mut after = Bytes::copy_from_slice(collection);
-        let mut left = Survivors::none_of(after.clone());
-        for name in unseen.into_iter().flatten() {
-            left.follow(name, Some(&self.row(name)?));
-        }
-        loop {
-            let mut rows = self
-                .engine
-                .reader()
-                .rows(self.id, Some(&after), Piece::SCAN)?;
-            rows.retain(|(name, _)| {
-                name.starts_with(collection) && !(unseen.is_some() && range.contains(name))
-            });
-            if rows.is_empty() {
-                return Ok(Some(left));
+        for (name, row) in rows {
+            let expires = row
+                .versions
+                .iter()
+                .any(|(_, version)| version.ends_at_ms().is_some());
+            match copy.left_of(&name, row) {
+                None if expires => return Ok(None),
+                row => left.follow(&name, row.as_ref()),
             }
-            for (name, row) in rows {
-                let expires = row
-                    .versions
-                    .iter()
-                    .any(|(_, version)| version.ends_at_ms().is_some());
-                match self.left_of(&name, row) {
-                    None if expires => return Ok(None),
-                    row => left.follow(&name, row.as_ref()),
-                }
-                after = name;
-            }
+            after = name;
         }
     }
 }

@@ -162,7 +162,7 @@ impl Rows {
             if let Some(last) = aside.versions.last_hlc() {
                 hlc.observe(last, wall_ms);
             }
-            let after = self.join_row(&arrival, &before, &aside);
+            let after = join_row(self, &arrival, &before, &aside);
             let changed = after.clone().unwrap_or_default();
             arrival.count(&aside, &before, &changed, wall_ms);
             if changed != before {
@@ -184,18 +184,10 @@ impl Rows {
         let row = self.table.row(&self.clock, key)?;
         Ok(match &self.arrival {
             Some(arrival) if !self.breaks(InjectedFault::WriteMissesArrivingRows) => {
-                self.join_row(arrival, &row, &arrival.row(key)?)
+                join_row(self, arrival, &row, &arrival.row(key)?)
             }
             _ => self.left_of(key, row),
         })
-    }
-
-    /// The join of a stored row and a staged row. It keeps the context that the clock does not
-    /// cover, except what the staged clock says about all keys: until that clock is joined, every
-    /// read repeats the join.
-    fn join_row(&self, arrival: &Arrival, row: &Row, aside: &Row) -> Option<Row> {
-        let joined = arrival.join(row, aside, &self.clock);
-        self.strip(joined.versions, &joined.context, &Advance::new(&self.clock))
     }
 
     /// Ends a merge whose rows are all joined. Returns the batch that joins the staged clock, and the
@@ -254,4 +246,12 @@ impl Rows {
     pub(crate) fn arriving_clock(&self) -> Option<&Clock> {
         self.arrival.as_ref().map(Arrival::clock)
     }
+}
+
+/// The join of a stored row and a staged row. It keeps the context that the clock does not
+/// cover, except what the staged clock says about all keys: until that clock is joined, every
+/// read repeats the join.
+fn join_row(copy: &Rows, arrival: &Arrival, row: &Row, aside: &Row) -> Option<Row> {
+    let joined = arrival.join(row, aside, &copy.clock);
+    copy.strip(joined.versions, &joined.context, &Advance::new(&copy.clock))
 }
