@@ -11,8 +11,8 @@ use std::ops::Bound;
 use netdb_store::LogStore;
 use parking_lot::Mutex;
 
+use super::journal::items::DiskRecord;
 use super::places::{PARTITION_BYTES, behind};
-use super::writes::items::DiskRecord;
 
 /// The most stretches that are remembered: some hundred kilobytes. When there are more, all are
 /// forgotten, and scans find the important ones again.

@@ -29,9 +29,9 @@
 mod failure;
 mod files;
 mod gaps;
+mod journal;
 mod leftovers;
 mod opening;
-mod patches;
 mod pieces;
 mod places;
 mod reader;
@@ -63,11 +63,11 @@ use self::files::{
     DirectoryLock, check_named_format, check_synced, io, lock, raise_format, read_keyspace,
     read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
+pub use self::journal::Mended;
 use self::leftovers::LastLook;
 use self::opening::{open_database, replicated};
 use self::reader::OpenView;
 pub use self::repair::examine::{Bad, DirectoryTotals, Examined, examine};
-pub use self::repair::journal::Mended;
 pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
 pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;

@@ -12,15 +12,15 @@ use netdb_store::MemoryBudget;
 use netdb_store::engine::EngineError;
 
 use super::files::{if_found, io};
+use super::journal;
+use super::journal::Mended;
 use super::places::mark_of;
 use super::records::{open_record, open_sums};
-use super::repair::journal;
-use super::repair::journal::Mended;
 use super::view::{DatabaseView, Keyspaces};
 use crate::failure::engine_error;
-use crate::patches::ReplayedBlocks;
+use crate::journal::items::DiskRecord;
+use crate::journal::patches::ReplayedBlocks;
 use crate::tables::{TableTree, table_error};
-use crate::writes::items::DiskRecord;
 
 /// A row takes about this many times the bytes of its index entry, and so do their tables.
 const ROW_TO_INDEX_BYTES: u64 = 4;

@@ -17,10 +17,10 @@ use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
 use parking_lot::{Condvar, Mutex};
 
+use crate::journal::items::{DiskRecord, JournalItems};
 use crate::places::{end_of, long_name, partition_place, piece_place, pieces_prefix};
 use crate::records::{WITH_PIECES, encode_as, encode_record, open_record};
 use crate::view::DatabaseView;
-use crate::writes::items::{DiskRecord, JournalItems};
 
 /// A piece fits an allocation of 64 KiB together with its place.
 const PIECE_BYTES: usize = 60 * 1024;

@@ -15,7 +15,7 @@ use netdb_store::engine::{EngineError, Reopened};
 
 use super::Fjall;
 use super::files::io;
-use super::repair::journal;
+use super::journal;
 
 /// Bytes of the file that tests whether the disk takes writes: more than one block of any disk.
 const PROBE_BYTES: usize = 64 * 1024;

@@ -20,7 +20,6 @@
 //! during this, the next opening completes it. A crash before the renaming changes nothing.
 
 pub(crate) mod examine;
-pub(super) mod journal;
 pub(super) mod offline;
 pub(super) mod quarantine;
 pub(super) mod salvage;

@@ -13,8 +13,8 @@ use std::path::{Path, PathBuf};
 use netdb_store::MemoryBudget;
 use netdb_store::engine::EngineError;
 
-use super::journal::last_nonzero;
 use crate::files;
+use crate::journal::last_nonzero;
 use crate::opening::{MarkRecords, open_database};
 use crate::reader::OpenView;
 

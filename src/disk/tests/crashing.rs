@@ -10,7 +10,7 @@ use netdb_store::{MemoryBudget, RowBudget};
 
 use super::checkpoint::FrozenChanges;
 use crate::Fjall;
-use crate::repair::journal::journal;
+use crate::journal::journal;
 
 /// A directory, and its present opening.
 pub struct CrashingDisk {

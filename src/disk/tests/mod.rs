@@ -31,7 +31,7 @@ use netdb_store::engine::*;
 /// The length of a file without the zeros at its end.
 fn bytes_used(path: &Path) -> u64 {
     let file = std::fs::File::open(path).unwrap();
-    let used = crate::repair::journal::last_nonzero(&file, 0).unwrap();
+    let used = crate::journal::last_nonzero(&file, 0).unwrap();
     used.unwrap_or(0)
 }
 

@@ -12,16 +12,16 @@ use netdb_store::order::{OrderBlock, OrderRecord};
 use netdb_store::row_bytes;
 use serde::Serialize;
 
-use super::items::{DiskRecord, JournalItems};
 use super::layer::LiveBlock;
-use crate::patches::PATCH;
+use crate::journal::ITEM_HEAD_BYTES;
+use crate::journal::items::{DiskRecord, JournalItems};
+use crate::journal::patches::PATCH;
 use crate::pieces::{RowWrite, long_versions, stored_apart};
 use crate::places::{
     Mark, all_after, clock_place, end_of, first_after, index_place, long_name, mark_place,
     partition_place, pieces_prefix, row_place,
 };
 use crate::records::{encode_record, encode_sums};
-use crate::repair::journal::ITEM_HEAD_BYTES;
 use crate::tables::TableTree;
 use crate::view::{DatabaseView, Keyspaces};
 

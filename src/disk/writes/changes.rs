@@ -14,8 +14,8 @@ use netdb_store::order::OrderBlock;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 
-use super::items::DiskRecord;
 use super::layer::{ChangeLayer, LiveBlock, PlaceChange};
+use crate::journal::items::DiskRecord;
 use crate::places::PARTITION_BYTES;
 
 /// How many changes a scan takes at a time: few at first, because most scans want one record.

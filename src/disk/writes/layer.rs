@@ -15,7 +15,7 @@ use netdb_store::engine::EngineError;
 use netdb_store::order::OrderBlock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::patches::block_record;
+use crate::journal::patches::block_record;
 use crate::places::is_block_place;
 
 /// Each chunk has an eighth of the bytes so far, within these bounds: there are a thousand layers, and

@@ -3,8 +3,6 @@
 mod backlog;
 pub(super) mod batch;
 pub(super) mod changes;
-pub(super) mod items;
-pub(super) mod journal_file;
 mod layer;
 pub(super) mod queue;
 pub(super) mod synced;

@@ -14,12 +14,12 @@ use netdb_store::engine::EngineError;
 
 use super::merging::GarbagePart;
 use super::{POLL, QueueState, WriteQueue};
+use crate::journal::adopt_next;
+use crate::journal::file::{JournalFile, discard_journals};
 use crate::places::index_of;
-use crate::repair::journal::adopt_next;
 use crate::tables::TableTree;
 use crate::view::DatabaseView;
 use crate::writes::changes::SharedLayer;
-use crate::writes::journal_file::{JournalFile, discard_journals};
 use crate::writes::layer::PlaceChange;
 
 /// What a checkpoint is writing.

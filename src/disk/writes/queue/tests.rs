@@ -11,11 +11,11 @@ use netdb_store::engine::{Engine, Piece};
 
 use super::*;
 use crate::Fjall;
-use crate::repair::journal::{journal, journals, last_nonzero, next_journal};
+use crate::journal::items::{DiskRecord, JournalItems};
+use crate::journal::{journal, journals, last_nonzero, next_journal};
 use crate::tables::{Garbage, TableMerge, TableTree, Tables};
 use crate::tests::{batch, by_index, eventually, names, open, row, rows};
 use crate::view::Keyspaces;
-use crate::writes::items::{DiskRecord, JournalItems};
 
 impl WriteQueue {
     fn while_held_back<T>(&self, work: impl FnOnce() -> T) -> T {

@@ -13,6 +13,10 @@
 //! A batch without items ends a journal. The file of the [next one](next_journal) counts only after
 //! such a batch: otherwise a loss of power may have taken batches between the two.
 
+pub(crate) mod file;
+pub(crate) mod items;
+pub(crate) mod patches;
+
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
@@ -22,7 +26,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::files::{fsync_dir, if_found};
-use crate::patches::{BlockPlace, ReplayedBlocks};
+use crate::journal::patches::{BlockPlace, ReplayedBlocks};
 
 pub(crate) const TAG_START: u8 = 1;
 pub(crate) const TAG_ITEM: u8 = 2;

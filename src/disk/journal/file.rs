@@ -1,12 +1,12 @@
 //! Appends batches to the youngest journal.
 //!
-//! The journals have the [form](crate::repair::journal) and the file names of fjall's own journals,
+//! The journals have the [form](crate::journal) and the file names of fjall's own journals,
 //! although fjall never writes one. So fjall replays them at an opening, also in a release that has
 //! no checkpoints. All journals but the youngest are synced, because only the end of the youngest
 //! can be cut after a loss of power.
 //!
 //! Writers do not wait for the fsync of a full journal. The full journal ends with an empty batch,
-//! and writers continue in a file that has [another name](crate::repair::journal::next_journal)
+//! and writers continue in a file that has [another name](crate::journal::next_journal)
 //! until that fsync is done.
 
 use std::fs::{self, File};
@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::items::JournalItems;
 use crate::files::{fsync_dir, if_found};
-use crate::repair::journal::{TAG_END, TAG_START, TRAILER, journals, next_journal, youngest};
+use crate::journal::{TAG_END, TAG_START, TRAILER, journals, next_journal, youngest};
 
 /// The length of a new journal, which is a sparse file. An fsync is quicker if the length of the
 /// file does not change.
@@ -48,7 +48,7 @@ impl JournalFile {
     }
 
     /// Creates journal `number`, which counts only once the journal before it has its [end](Self::end).
-    pub(super) fn next(dir: &Path, number: u64) -> io::Result<Self> {
+    pub(crate) fn next(dir: &Path, number: u64) -> io::Result<Self> {
         let file = File::create(next_journal(dir, number))?;
         file.set_len(NEW_BYTES)?;
         Ok(Self::of(number, file, 0))
@@ -56,7 +56,7 @@ impl JournalFile {
 
     /// Ends the journal: writes the buffered batches, and then an empty batch that shows that none
     /// is missing.
-    pub(super) fn end(&mut self, seqno: SeqNo) -> io::Result<()> {
+    pub(crate) fn end(&mut self, seqno: SeqNo) -> io::Result<()> {
         self.append(seqno, &JournalItems::default())?;
         self.flush()
     }
@@ -70,18 +70,18 @@ impl JournalFile {
         }
     }
 
-    pub(super) fn number(&self) -> u64 {
+    pub(crate) fn number(&self) -> u64 {
         self.number
     }
 
     /// The journal's number, and how many bytes have been written to its file.
     #[cfg(any(test, feature = "testing"))]
-    pub(super) fn position(&self) -> (u64, u64) {
+    pub(crate) fn position(&self) -> (u64, u64) {
         (self.number, self.end)
     }
 
     /// The file, for an fsync beside the writes.
-    pub(super) fn file(&self) -> Arc<File> {
+    pub(crate) fn file(&self) -> Arc<File> {
         self.file.clone()
     }
 
@@ -117,7 +117,7 @@ impl JournalFile {
 ///
 /// Each removal is synced before the next. A journal that was replayed without its successor could
 /// bring back a record that a merge has dropped together with its tombstone.
-pub(super) fn discard_journals(dir: &Path, first_own: u64, kept: u64) -> io::Result<()> {
+pub(crate) fn discard_journals(dir: &Path, first_own: u64, kept: u64) -> io::Result<()> {
     for (number, path) in journals(dir)?.range(..kept) {
         // fjall keeps the journal `first_own` open, so removing the file would free no space unless
         // it is truncated first.

@@ -1,10 +1,10 @@
-//! The records of one batch, in the [form](crate::repair::journal) of the journal's items. They are
+//! The records of one batch, in the [form](crate::journal) of the journal's items. They are
 //! encoded once, into one buffer.
 
 use netdb_store::engine::EngineError;
 
+use crate::journal::{ITEM_HEAD_BYTES, TAG_ITEM};
 use crate::records::checksum_from;
-use crate::repair::journal::{ITEM_HEAD_BYTES, TAG_ITEM};
 
 /// The value of an item's compression byte that means no compression.
 const UNCOMPRESSED: u8 = 0;
@@ -26,7 +26,7 @@ pub(crate) struct JournalItems {
 }
 
 impl JournalItems {
-    pub(super) fn with_capacity(bytes: usize) -> Self {
+    pub(crate) fn with_capacity(bytes: usize) -> Self {
         Self {
             bytes: Vec::with_capacity(bytes),
             count: 0,
@@ -38,7 +38,7 @@ impl JournalItems {
         self.bytes.reserve(bytes);
     }
 
-    pub(super) fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
