@@ -24,20 +24,19 @@ pub struct Format {
     pub newest: u64,
 }
 
-/// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 16, or to
-/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory that may have values in
-/// pieces, or claims without their items in its log.
+/// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 18, or to
+/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory whose journals it would take for torn.
 pub const DIRECTORY: Format = Format {
     oldest: 4,
     newest: DIRECTORY_SLOTS,
-    ..only("data directory", 16)
+    ..only("data directory", 18)
 };
 
 /// The format of a data directory whose keys are placed by slots.
-pub const DIRECTORY_SLOTS: u64 = 17;
+pub const DIRECTORY_SLOTS: u64 = 19;
 
 /// The earlier formats of a directory whose keys are placed by slots.
-pub const DIRECTORY_SLOTS_EARLIER: [u64; 5] = [7, 9, 11, 13, 15];
+pub const DIRECTORY_SLOTS_EARLIER: [u64; 6] = [7, 9, 11, 13, 15, 17];
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 7, with the weights of its data. Format 6 has other weights, and 1 to 5 have none. A

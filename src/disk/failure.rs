@@ -1,6 +1,6 @@
 //! Errors and panics of the database, as [`EngineError`].
 //!
-//! fjall 3.1 trusts lengths and invariants in some of its files, so it may panic when it opens or
+//! `lsm-tree` trusts lengths and invariants in some of its files, so it may panic when it opens or
 //! reads a damaged file. [`guarded`] turns such a panic into an error, and does not print it as a
 //! bug of this program. Use it only before the node runs, or on a separate database: the caller
 //! must drop its handles of the database after an error.
@@ -29,19 +29,8 @@ pub fn is_shortage(error: &io::Error) -> bool {
     )
 }
 
-/// An error of the database as an error of the engine.
-pub(super) fn engine_error(error: fjall::Error) -> EngineError {
-    match error {
-        fjall::Error::Poisoned => return EngineError::Failed,
-        // Only this process can hold fjall's lock, because `LOCK` refuses other processes earlier.
-        fjall::Error::Locked => {
-            return EngineError::Io {
-                what: "database is open already".to_owned(),
-                source: io::ErrorKind::WouldBlock.into(),
-            };
-        }
-        _ => {}
-    }
+/// An error of the tables as an error of the engine.
+pub(super) fn table_error(error: lsm_tree::Error) -> EngineError {
     let mut cause: Option<&dyn Error> = Some(&error);
     while let Some(error) = cause {
         let source = error.downcast_ref::<io::Error>();
@@ -110,7 +99,7 @@ mod tests {
             (Errno::IO, false),
             (Errno::NOSPC, false),
         ] {
-            let error = engine_error(fjall::Error::Io(errno.into()));
+            let error = table_error(lsm_tree::Error::Io(errno.into()));
             assert_eq!(is_out_of_descriptors(&error), is_shortage, "{error}");
         }
         assert!(!is_out_of_descriptors(&EngineError::Failed));

@@ -31,7 +31,7 @@ pub(super) struct Gaps {
 }
 
 struct GapsState {
-    keyspaces: BTreeMap<u64, Stretches>,
+    keyspaces: BTreeMap<u8, Stretches>,
     /// The change counters. If a counter has changed since a scan began, a stretch that the scan
     /// found may not be empty any more.
     changes: Vec<u64>,
@@ -60,7 +60,7 @@ fn count_of(place: &[u8]) -> usize {
 }
 
 impl GapsState {
-    fn remember(&mut self, keyspace: u64, mut from: Vec<u8>, mut to: Vec<u8>) {
+    fn remember(&mut self, keyspace: u8, mut from: Vec<u8>, mut to: Vec<u8>) {
         if from >= to {
             return;
         }
@@ -96,7 +96,7 @@ impl Gaps {
     /// the start of the next empty stretch, if that is before the end of the scan.
     pub(super) fn ahead(
         &self,
-        keyspace: u64,
+        keyspace: u8,
         mut from: Vec<u8>,
         end: Option<&Vec<u8>>,
     ) -> (Vec<u8>, Option<Vec<u8>>) {
@@ -115,7 +115,7 @@ impl Gaps {
 
     /// Remembers that a scan found nothing from `from` to before `to`. `changes` is the
     /// [counter](Self::changes) before the scan: if it has changed, the stretch is not remembered.
-    pub(super) fn found(&self, keyspace: u64, from: Vec<u8>, to: Vec<u8>, changes: u64) {
+    pub(super) fn found(&self, keyspace: u8, from: Vec<u8>, to: Vec<u8>, changes: u64) {
         let mut state = self.state.lock();
         let now = state.changes[count_of(&from)];
         if now == changes {
@@ -125,7 +125,7 @@ impl Gaps {
 
     /// Remembers that a write left nothing from `from` to before `to`. Call this after
     /// [`follow`](Self::follow), and before the writer continues.
-    pub(super) fn emptied(&self, keyspace: u64, from: Vec<u8>, to: Vec<u8>) {
+    pub(super) fn emptied(&self, keyspace: u8, from: Vec<u8>, to: Vec<u8>) {
         self.state.lock().remember(keyspace, from, to);
     }
 
@@ -196,7 +196,7 @@ mod tests {
 
     use super::*;
 
-    const ROWS: u64 = 1;
+    const ROWS: u8 = 1;
 
     /// A step in a keyspace of 256 places.
     #[derive(Clone, Debug)]

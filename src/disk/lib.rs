@@ -1,4 +1,4 @@
-//! The engine on disk: one fjall database per node.
+//! The engine on disk: one database per node, made of journals and of the tables of `lsm-tree`.
 //!
 //! The key of a record in the database is called its *place*. The keyspaces are:
 //! - `rows`: partition and key to row, in the order of keys. After all rows come the `pieces` of
@@ -8,23 +8,23 @@
 //! - `marks`: partition and frozen actor, known replica, or "rebuilding".
 //! - `sums`: partition to its summary and the number of its last batch.
 //!
-//! Each [`Batch`] is one batch of the journal, so it is atomic (PROTOCOL R13). Each record begins
-//! with a version and ends with a checksum over its place and content. A wrong checksum is an error
-//! (R26), and so is a record in the place of another.
+//! Each [`Batch`] lies within one frame of the `journal`, so it is atomic (PROTOCOL R13). Each record
+//! begins with a version. In the tables it ends with a checksum over its place and content. A wrong
+//! checksum is an error (R26), and so is a record in the place of another.
 //!
 //! Six files are beside the database: `FORMAT` (refused if unknown), `LOCK` (held while open, with
 //! the process id), `SYNCED` (the number of the last synced batch), `KEYSPACE` (how keys are
 //! placed), `REPLICAS` (the partitions that have had another replica) and `ROSTER` (the note of the
-//! node, [`Engine::put_metadata`]). fjall 3.1 opens a journal that is damaged in the middle without an
-//! error, and drops what follows. So a database that is behind `SYNCED` has lost confirmed writes,
-//! and is not opened. After a loss of power `SYNCED` may be older than the last sync: see `synced`.
+//! node, [`Engine::put_metadata`]). Damage in the youngest journal looks like a loss of power, and
+//! what follows it is cut off. So a database that is behind `SYNCED` has lost confirmed writes, and
+//! is not opened. After a loss of power `SYNCED` may be older than the last sync: see `synced`.
 //! `repair` handles damage. It needs `KEYSPACE` and `REPLICAS` if the database cannot be read, and
 //! leaves `ROSTER` as it is.
 //!
 //! `queue` appends batches to the journal and moves them to the tables in checkpoints. `tables`
-//! reads and merges the tables. `journal` cuts a torn journal before the database opens it,
-//! `scratch_copy` opens a database without changing it, `examine` finds damage, `offline` reads a
-//! directory before it is opened, and `reopen` closes a failed database and opens it again.
+//! reads and merges the tables. `replay` restores what the tables lack at an opening, `scratch_copy`
+//! opens a database without changing it, `examine` finds damage, `offline` reads a directory before
+//! it is opened, and `reopen` closes a failed database and opens it again.
 
 mod failure;
 mod files;
@@ -38,6 +38,7 @@ mod reader;
 mod records;
 mod reopen;
 mod repair;
+mod replay;
 mod slow_reads;
 mod tables;
 #[cfg(test)]
@@ -63,9 +64,9 @@ use self::files::{
     DirectoryLock, check_named_format, check_synced, io, lock, raise_format, read_keyspace,
     read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
-pub use self::journal::Mended;
+pub use self::journal::recovery::Mended;
 use self::leftovers::LastLook;
-use self::opening::{open_database, replicated};
+use self::opening::{check_gapless, open_database, replicated};
 use self::reader::OpenView;
 pub use self::repair::examine::{Bad, DirectoryTotals, Examined, examine};
 pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
@@ -148,12 +149,13 @@ impl Fjall {
         opened.view.dir = Some(dir.into());
         let (synced, confirmed) = Synced::open(dir)?;
         check_synced(dir, opened.batch, confirmed)?;
+        check_gapless(opened.journals.has_gap)?;
         let partitions = replicated(std::mem::replace(&mut opened.marks, Ok(Vec::new()))?)?;
         let noted = read_replicated(dir)?;
         Ok(Self {
             dir: dir.to_owned(),
             memory,
-            mended: opened.mended.take(),
+            mended: opened.journals.mended.take(),
             replicated: Mutex::new(Replicated {
                 is_noted: noted.as_ref() == Some(&partitions),
                 partitions,

@@ -101,7 +101,8 @@ impl LongReads {
     /// Waits while the other reads and this one have more bytes than the cache of blocks.
     fn begin(&self, view: &DatabaseView, length: usize) -> LongRead<'_> {
         let mut bytes = self.bytes.lock();
-        while *bytes > 0 && bytes.saturating_add(length) as u64 > view.database.cache_capacity() {
+        while *bytes > 0 && bytes.saturating_add(length) as u64 > view.keyspaces.rows.cache_bytes()
+        {
             self.ended.wait(&mut bytes);
         }
         *bytes += length;
@@ -169,7 +170,7 @@ fn count_pieces(apart: &ValuesApart) -> usize {
 
 /// The write of one row that may have pieces.
 pub(crate) struct RowWrite<'a> {
-    pub(crate) keyspace: u64,
+    pub(crate) keyspace: u8,
     pub(crate) place: &'a [u8],
     pub(crate) key: &'a Bytes,
     /// `None` removes the row.
@@ -203,7 +204,7 @@ impl RowWrite<'_> {
             emptied.versions.insert(dot, version);
         }
         let record = (long_name(self.key), emptied, apart);
-        items.seal(self.keyspace, self.place, |out| {
+        items.encode(self.keyspace, self.place, |out| {
             encode_as(WITH_PIECES, out, &record)
         })?;
         Ok(true)
@@ -221,13 +222,13 @@ impl RowWrite<'_> {
             let bytes: usize = apart.iter().map(|(_, length)| length).sum();
             let beside = count * (self.place.len() + BESIDE_PIECE_BYTES);
             items.reserve(bytes + beside + AFTER_PIECES_BYTES);
-            items.seal(keyspace, &place_of(0), |out| encode_record(apart, out))?;
+            items.encode(keyspace, &place_of(0), |out| encode_record(apart, out))?;
             kept += 1;
         }
         for (_, Version { value, .. }) in self.long_versions() {
             for piece in value.chunks(PIECE_BYTES) {
                 let piece = value.slice_ref(piece);
-                items.seal(keyspace, &place_of(kept), |out| encode_record(&piece, out))?;
+                items.encode(keyspace, &place_of(kept), |out| encode_record(&piece, out))?;
                 kept += 1;
             }
         }

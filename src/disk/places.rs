@@ -36,6 +36,10 @@ pub(super) fn partition_place(partition: PartitionId) -> Vec<u8> {
     place
 }
 
+pub(super) fn partition_of(place: &[u8]) -> Option<PartitionId> {
+    Some(PartitionId(u16::from_be_bytes(*place.first_chunk()?)))
+}
+
 pub(super) fn row_place(partition: PartitionId, key: &[u8]) -> Vec<u8> {
     let mut place = partition_place(partition);
     put_name(&mut place, key);

@@ -1,8 +1,7 @@
 //! Reads partitions, through a view of the database that can be closed while readers hold it.
 //!
-//! fjall releases a directory only when the last handle is dropped, but full syncs and backups hold
-//! snapshots for minutes. So readers get an [`OpenView`] and no handle. Once it is closed, their
-//! reads fail.
+//! Full syncs and backups hold snapshots for minutes, and no table of one opening may be in use when
+//! the next begins. So readers get an [`OpenView`] and no table. Once it is closed, their reads fail.
 
 use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::time::Instant;

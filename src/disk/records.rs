@@ -1,5 +1,7 @@
 //! Records: a format, a value, and a checksum over both and their place.
 
+use bytes::Bytes;
+use lsm_tree::Slice;
 use netdb_core::codec;
 use netdb_core::formats::RECORD;
 use netdb_store::derived::Summary;
@@ -7,9 +9,10 @@ use netdb_store::engine::{EngineError, Unfinished};
 use netdb_store::{Counts, Weights};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use smallvec::SmallVec;
 
 /// Bytes of the checksum at the end of a record.
-const CHECKSUM_BYTES: usize = 4;
+pub(super) const CHECKSUM_BYTES: usize = 4;
 
 /// The most bytes of a decoded record. The largest ones are entries of the log of decisions, which
 /// are bytes to the engine.
@@ -46,21 +49,29 @@ const CLEARING: u64 = 0;
 
 /// Encodes a record: format, value, and checksum over `place` and both.
 pub(super) fn seal_record<T: Serialize>(place: &[u8], value: &T) -> Result<Vec<u8>, EngineError> {
-    let mut record = place.to_vec();
+    let mut record = Vec::new();
     encode_record(value, &mut record)?;
-    checksum_from(0, &mut record);
-    Ok(record.split_off(place.len()))
+    Ok(sealed(place, &record).to_vec())
+}
+
+/// A record with its checksum.
+pub(super) fn sealed(place: &[u8], record: &[u8]) -> Slice {
+    let mut whole = SmallVec::<[u8; 256]>::with_capacity(record.len() + CHECKSUM_BYTES);
+    whole.extend_from_slice(record);
+    whole.extend_from_slice(&checksum(place, record).to_le_bytes());
+    Slice::from(&whole[..])
+}
+
+/// The record of a block of the order index that has this stored form, without its checksum.
+pub(super) fn block_record(block: Vec<u8>) -> Result<Vec<u8>, EngineError> {
+    let mut record = Vec::new();
+    encode_record(&(None::<Bytes>, Bytes::from(block)), &mut record)?;
+    Ok(record)
 }
 
 /// Appends a record without its checksum.
 pub(super) fn encode_record(value: &impl Serialize, out: &mut Vec<u8>) -> Result<(), EngineError> {
     encode_as(FORMAT, out, value)
-}
-
-/// Appends the checksum of the place and the record that follow each other from `start` on.
-pub(super) fn checksum_from(start: usize, out: &mut Vec<u8>) {
-    let checksum = crc32c::crc32c(&out[start..]);
-    out.extend_from_slice(&checksum.to_le_bytes());
 }
 
 /// The sums of a partition with the number of its last batch.
@@ -153,7 +164,12 @@ pub(super) fn open_record<T: DeserializeOwned>(
     if checksum(place, sealed) != u32::from_le_bytes(*stored) {
         return Err(EngineError::Damaged("checksum does not match"));
     }
-    let (format, value) = sealed
+    decode_record(sealed)
+}
+
+/// Decodes a record without its checksum, which has been checked.
+pub(super) fn decode_record<T: DeserializeOwned>(record: &[u8]) -> Result<T, EngineError> {
+    let (format, value) = record
         .split_first()
         .ok_or(EngineError::Damaged("too short"))?;
     RECORD

@@ -1,6 +1,6 @@
 //! Closes a failed database, and opens it again in the same process.
 //!
-//! After a failed write or fsync, fjall takes no writes until it is opened again. This is right: a
+//! After a failed write or fsync, the database takes no writes until it is opened again, because a
 //! system may drop the pages that it could not write, and report the failure only once. So a second
 //! fsync that succeeds proves nothing (Rebello et al., *Can applications recover from fsync
 //! failures?*, 2020). So the content of the journals is read and written again before the database
@@ -15,7 +15,7 @@ use netdb_store::engine::{EngineError, Reopened};
 
 use super::Fjall;
 use super::files::io;
-use super::journal;
+use super::journal::recovery::write_again;
 
 /// Bytes of the file that tests whether the disk takes writes: more than one block of any disk.
 const PROBE_BYTES: usize = 64 * 1024;
@@ -26,7 +26,7 @@ impl Fjall {
         self.probe()?;
         self.close();
         let path = self.dir.join("fjall");
-        journal::write_again(&path).map_err(io("cannot write the journals again in", &path))?;
+        write_again(&path).map_err(io("cannot write the journals again in", &path))?;
         let again = Self::open_locked(&self.dir, self.memory, self.lock.clone())?;
         let lost = self.queue.number().saturating_sub(again.queue.number());
         Ok(Reopened {

@@ -1,23 +1,23 @@
 //! Reads the database: its current state, or a snapshot.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-use fjall::{Database, SeqNo, Slice};
+use lsm_tree::Slice;
 use netdb_core::clock::{ActorId, Clock, Entry, PackedEntries};
 use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
 
 use super::gaps::Gaps;
 use super::pieces::{LongReads, PiecedPartitions};
-use super::places::{PARTITION_BYTES, actor_of, end_of, mark_of, partition_place, pieces_prefix};
+use super::places::{
+    PARTITION_BYTES, actor_of, end_of, mark_of, partition_of, partition_place, pieces_prefix,
+};
 use super::records::open_record;
 use super::walk::{ScanSource, Walk};
 use super::writes::changes::RecentChanges;
-use crate::tables::TableTree;
-
-/// The number of keyspaces.
-pub(super) const KEYSPACES: usize = 5;
+use crate::tables::{KEYSPACES, TableTree};
 
 /// The keyspaces of the database.
 pub(super) struct Keyspaces {
@@ -52,7 +52,6 @@ impl Keyspaces {
 
 /// The current state of the database, or a snapshot.
 pub(super) struct DatabaseView {
-    pub(super) database: Database,
     pub(super) keyspaces: Keyspaces,
     /// Committed records that are not in the tables yet.
     pub(super) changes: RecentChanges,
@@ -67,9 +66,8 @@ pub(super) struct DatabaseView {
 
 impl DatabaseView {
     /// The current state of a database.
-    pub(super) fn new(database: Database, keyspaces: Keyspaces) -> Self {
+    pub(super) fn new(keyspaces: Keyspaces) -> Self {
         Self {
-            database,
             keyspaces,
             changes: RecentChanges::default(),
             gaps: Arc::default(),
@@ -77,11 +75,6 @@ impl DatabaseView {
             long_reads: LongReads::default(),
             dir: None,
         }
-    }
-
-    /// The sequence number for a new batch.
-    pub(super) fn next_seqno(&self) -> SeqNo {
-        self.database.supervisor.seqno.next()
     }
 
     /// A partition as it is now, without later changes.
@@ -94,7 +87,7 @@ impl DatabaseView {
         Self {
             changes,
             dir: self.dir.clone(),
-            ..Self::new(self.database.clone(), keyspaces)
+            ..Self::new(keyspaces)
         }
     }
 
@@ -152,6 +145,19 @@ impl DatabaseView {
     pub(super) fn of<'a>(&'a self, keyspace: &'a TableTree, partition: PartitionId) -> Walk<'a> {
         let first = partition_place(partition);
         self.range(keyspace, first.clone(), end_of(first))
+    }
+
+    /// The records of all partitions in a keyspace that has few.
+    pub(super) fn all_records(
+        &self,
+        keyspace: &TableTree,
+    ) -> Result<Vec<(Slice, Slice)>, EngineError> {
+        let mut partitions = BTreeSet::from_iter(self.changes.changed_partitions(keyspace.id()));
+        for item in keyspace.tables().records(&[], None) {
+            partitions.extend(partition_of(&item?.0));
+        }
+        let each = partitions.into_iter();
+        each.flat_map(|id| self.of(keyspace, id)).collect()
     }
 
     /// The clock of a partition, and its entries with a record of their own. These replace the same

@@ -162,7 +162,7 @@ const DISK: &[(&[&str], &str)] = &[
     (&["File"], "only the durable engine touches the disk"),
     (&["OpenOptions"], "only the durable engine touches the disk"),
     (&["fs4"], "only the durable engine touches the disk"),
-    (&["fjall"], "only the durable engine touches the disk"),
+    (&["lsm_tree"], "only the durable engine touches the disk"),
 ];
 
 /// Files of the durable engine that wait for the disk on behalf of the other rooms, or that measure

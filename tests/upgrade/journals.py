@@ -1,6 +1,6 @@
 """Reads the journals of a data directory of 0.1 or 0.2, to show which states a sample holds.
 
-It shares no code with the program. src/disk/journal/mod.rs describes a journal, and
+It shares no code with the program. src/disk/journal/fjall_batch.rs describes a journal, and
 src/core/codec.rs the values in its records.
 """
 

@@ -1,77 +1,66 @@
 //! Appends batches to the youngest journal.
-//!
-//! The journals have the [form](crate::journal) and the file names of fjall's own journals,
-//! although fjall never writes one. So fjall replays them at an opening, also in a release that has
-//! no checkpoints. All journals but the youngest are synced, because only the end of the youngest
-//! can be cut after a loss of power.
-//!
-//! Writers do not wait for the fsync of a full journal. The full journal ends with an empty batch,
-//! and writers continue in a file that has [another name](crate::journal::next_journal)
-//! until that fsync is done.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use fjall::SeqNo;
-use xxhash_rust::xxh3::xxh3_64;
+use lsm_tree::SeqNo;
 
+use super::frame::{FrameEncoder, FrameHead, GATHERED_BYTES_MAX, PLAIN};
 use super::items::JournalItems;
-use crate::files::{fsync_dir, if_found};
-use crate::journal::{TAG_END, TAG_START, TRAILER, journals, next_journal, youngest};
-
-/// The length of a new journal, which is a sparse file. An fsync is quicker if the length of the
-/// file does not change.
-const NEW_BYTES: u64 = 64 * 1024 * 1024;
-
-/// Batches up to this size share a system call. Longer ones are written without a copy.
-const BUFFER_BYTES_MAX: usize = 256 * 1024;
+use super::{JournalEnd, create, journal, next_journal};
 
 /// The youngest journal.
 pub(crate) struct JournalFile {
     number: u64,
+    /// The sequence number of new frames.
+    seqno: SeqNo,
     file: Arc<File>,
-    /// Where the next bytes go.
+    /// Where the next frame goes.
     end: u64,
-    /// The bytes that have not been written to the file yet.
-    buffer: Vec<u8>,
+    /// The items of the next frame.
+    gathered: Vec<u8>,
+    encoder: FrameEncoder,
 }
 
 impl JournalFile {
-    /// Continues the youngest journal in `dir`, whose batches end at `end`.
-    pub(crate) fn continued(dir: &Path, end: u64) -> io::Result<Self> {
-        let (number, path) = youngest(dir)?.ok_or(io::ErrorKind::NotFound)?;
-        let file = File::options().write(true).open(path)?;
-        Ok(Self::of(number, file, end))
+    /// Continues the youngest journal in `dir`. First forces it to the disk, because a killed process
+    /// may have left frames that reads now see.
+    pub(crate) fn continued(dir: &Path, end: JournalEnd, seqno: SeqNo) -> io::Result<Self> {
+        let file = File::options().write(true).open(journal(dir, end.number))?;
+        file.sync_all()?;
+        Ok(Self::of(file, end, seqno))
     }
 
     /// Creates journal `number`, which counts only once the journal before it has its [end](Self::end).
-    pub(crate) fn next(dir: &Path, number: u64) -> io::Result<Self> {
-        let file = File::create(next_journal(dir, number))?;
-        file.set_len(NEW_BYTES)?;
-        Ok(Self::of(number, file, 0))
+    pub(crate) fn next(dir: &Path, number: u64, seqno: SeqNo) -> io::Result<Self> {
+        let file = create(&next_journal(dir, number))?;
+        Ok(Self::of(file, JournalEnd { number, bytes: 0 }, seqno))
     }
 
-    /// Ends the journal: writes the buffered batches, and then an empty batch that shows that none
-    /// is missing.
-    pub(crate) fn end(&mut self, seqno: SeqNo) -> io::Result<()> {
-        self.append(seqno, &JournalItems::default())?;
-        self.flush()
-    }
-
-    fn of(number: u64, file: File, end: u64) -> Self {
+    fn of(file: File, end: JournalEnd, seqno: SeqNo) -> Self {
         Self {
-            number,
+            number: end.number,
+            seqno,
             file: Arc::new(file),
-            end,
-            buffer: Vec::new(),
+            end: end.bytes,
+            gathered: Vec::new(),
+            encoder: FrameEncoder::default(),
         }
     }
 
-    pub(crate) fn number(&self) -> u64 {
-        self.number
+    /// Ends the journal: writes the gathered batches, and then an empty frame that shows that none
+    /// is missing.
+    pub(crate) fn end(&mut self) -> io::Result<()> {
+        self.flush()?;
+        self.write_gathered()
+    }
+
+    /// The journal's number, and the sequence number that the tables give its records.
+    pub(crate) fn numbers(&self) -> (u64, SeqNo) {
+        (self.number, self.seqno)
     }
 
     /// The journal's number, and how many bytes have been written to its file.
@@ -86,48 +75,37 @@ impl JournalFile {
     }
 
     /// Adds a batch, which the next [flush](Self::flush) hands to the system at the latest.
-    pub(crate) fn append(&mut self, seqno: SeqNo, items: &JournalItems) -> io::Result<()> {
-        let bytes = items.bytes();
-        self.buffer.push(TAG_START);
-        self.buffer.extend(items.count().to_le_bytes());
-        self.buffer.extend(seqno.to_le_bytes());
-        if self.buffer.len() + bytes.len() <= BUFFER_BYTES_MAX {
-            self.buffer.extend_from_slice(bytes);
-        } else {
+    pub(crate) fn append(&mut self, batch: &JournalItems) -> io::Result<()> {
+        let items = batch.bytes();
+        if self.gathered.len() + items.len() > GATHERED_BYTES_MAX {
             self.flush()?;
-            self.file.write_all_at(bytes, self.end)?;
-            self.end += bytes.len() as u64;
         }
-        self.buffer.push(TAG_END);
-        self.buffer.extend(xxh3_64(bytes).to_le_bytes());
-        self.buffer.extend(TRAILER);
+        if items.len() <= GATHERED_BYTES_MAX {
+            self.gathered.extend_from_slice(items);
+            return Ok(());
+        }
+        // A long batch is written without a copy.
+        let head = FrameHead::new(PLAIN, self.seqno, items, self.end);
+        for part in [head.bytes(), items, &head.checksum(items)] {
+            self.file.write_all_at(part, self.end)?;
+            self.end += part.len() as u64;
+        }
         Ok(())
     }
 
-    /// Hands all batches to the system. After an error the journal may end with a part of them.
+    /// Hands all batches to the system. After an error the journal may end with a part of a frame.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
-        self.file.write_all_at(&self.buffer, self.end)?;
-        self.end += self.buffer.len() as u64;
-        self.buffer.clear();
+        if self.gathered.is_empty() {
+            return Ok(());
+        }
+        self.write_gathered()
+    }
+
+    fn write_gathered(&mut self) -> io::Result<()> {
+        let frame = self.encoder.encode(self.seqno, &self.gathered, self.end);
+        self.file.write_all_at(frame, self.end)?;
+        self.end += frame.len() as u64;
+        self.gathered.clear();
         Ok(())
     }
-}
-
-/// Removes the journals before number `kept`, whose content is in the tables.
-///
-/// Each removal is synced before the next. A journal that was replayed without its successor could
-/// bring back a record that a merge has dropped together with its tombstone.
-pub(crate) fn discard_journals(dir: &Path, first_own: u64, kept: u64) -> io::Result<()> {
-    for (number, path) in journals(dir)?.range(..kept) {
-        // fjall keeps the journal `first_own` open, so removing the file would free no space unless
-        // it is truncated first.
-        if *number == first_own
-            && let Some(file) = if_found(File::options().write(true).open(path))?
-        {
-            file.set_len(0).and(file.sync_all())?;
-        }
-        fs::remove_file(path)?;
-        fsync_dir(dir)?;
-    }
-    Ok(())
 }

@@ -12,6 +12,7 @@ use crate::failure::guarded;
 use crate::files::{
     check_format, check_synced, lock_to_read, read_keyspace, read_replicated, read_synced,
 };
+use crate::opening::check_gapless;
 
 /// A progress callback. It gets the current activity, the number of finished partitions, and the
 /// number of all partitions.
@@ -155,6 +156,9 @@ pub(super) fn look(
     let batch = scratch_copy.as_ref().map_or(0, ScratchCopy::batch);
     if problem.is_none() {
         let checked = check_synced(dir, batch, synced.unwrap_or(0));
+        let checked = checked.and(check_gapless(
+            scratch_copy.as_ref().is_some_and(ScratchCopy::has_gap),
+        ));
         problem = checked.err().map(|error| error.to_string());
     }
     let looked = ExaminedCopy {

@@ -1,6 +1,6 @@
 //! Opens a copy of a database, so that the original does not change.
 //!
-//! fjall cannot open a database only for reading: an opening cuts journals, removes files that it
+//! A database cannot be opened only for reading: an opening cuts journals, removes files that it
 //! takes for leftovers, and creates new ones. So it opens a separate directory. This has links to
 //! the tables, which never change once they are written, and copies of all other files, which are
 //! small. A node that opens the original finds the same data.
@@ -14,7 +14,7 @@ use netdb_store::MemoryBudget;
 use netdb_store::engine::EngineError;
 
 use crate::files;
-use crate::journal::last_nonzero;
+use crate::journal::recovery::last_nonzero;
 use crate::opening::{MarkRecords, open_database};
 use crate::reader::OpenView;
 
@@ -25,6 +25,7 @@ const UNCHANGING: [&str; 2] = ["tables", "blobs"];
 pub(super) struct ScratchCopy {
     batch: u64,
     is_torn: bool,
+    has_gap: bool,
     marks: MarkRecords,
     // The order matters: the database must be closed before its directory is removed.
     view: OpenView,
@@ -40,7 +41,8 @@ impl ScratchCopy {
         let opened = open_database(&copy, MemoryBudget::new(0))?;
         Ok(Self {
             batch: opened.batch,
-            is_torn: opened.mended.is_some(),
+            is_torn: opened.journals.mended.is_some(),
+            has_gap: opened.journals.has_gap,
             marks: opened.marks,
             view: OpenView::new(opened.view),
             _scratch: scratch,
@@ -55,6 +57,11 @@ impl ScratchCopy {
     /// Whether the journal had to be cut.
     pub(super) fn is_torn(&self) -> bool {
         self.is_torn
+    }
+
+    /// Whether the journals lack batches in their middle.
+    pub(super) fn has_gap(&self) -> bool {
+        self.has_gap
     }
 
     pub(super) fn into_marks(self) -> MarkRecords {

@@ -3,11 +3,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use fjall::{AbstractTree, AnyTree, SeqNo, Slice};
 use lsm_tree::merge::Merger;
 use lsm_tree::mvcc_stream::MvccStream;
 use lsm_tree::table::filter::standard_bloom::Builder as Filter;
-use lsm_tree::{BoxedIterator, InternalValue, KeyRange, Table};
+use lsm_tree::{
+    AbstractTree, AnyTree, BoxedIterator, InternalValue, KeyRange, SeqNo, Slice, Table,
+};
 use netdb_store::engine::EngineError;
 
 use super::table_error;
@@ -25,7 +26,7 @@ pub(crate) struct Tables {
 }
 
 impl Tables {
-    /// The current tables of `tree`. Blocks while fjall stores a new list of tables.
+    /// The current tables of `tree`. Blocks while the tree stores a new list of tables.
     pub(super) fn of(tree: &AnyTree) -> Self {
         let version = tree.current_version();
         let runs = version.iter_levels().flat_map(|level| level.iter());

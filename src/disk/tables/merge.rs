@@ -3,21 +3,20 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use fjall::{AbstractTree, CompressionType};
 use lsm_tree::compaction::{Choice, CompactionStrategy, Leveled, PullDown};
 use lsm_tree::table::Writer;
-use lsm_tree::{InternalValue, KeyRange, Table};
+use lsm_tree::{AbstractTree, CompressionType, InternalValue, KeyRange, Table};
 use netdb_store::engine::EngineError;
 
 use super::garbage::Garbage;
 use super::list::{Tables, bytes_of, entry_in, latest_entries, range_of};
 use super::{FormerLists, ONLY_LATEST, TableTree, table_error};
 
-/// The young tables of a keyspace that are merged at once. Twice fjall's default loads faster. More
+/// The young tables of a keyspace that are merged at once. Twice the usual four loads faster. More
 /// would slow down reads of ranges, which look into every one of these tables.
 const MERGED_AT_ONCE: u8 = 8;
 
-/// The first of fjall's levels whose tables are compressed.
+/// The first level whose tables are compressed.
 const COMPRESSED_LEVEL: u8 = 2;
 
 /// The estimate of garbage may be too high by one part in this many of the tables.
@@ -161,7 +160,7 @@ fn rewrite(tree: &TableTree, range: &KeyRange) -> lsm_tree::Result<()> {
             copy.write(entry)?;
         }
     }
-    // fjall can only drop all tables within a range, so the copy gets an entry beyond the range.
+    // `lsm-tree` can only drop all tables within a range, so the copy gets an entry beyond the range.
     let beyond = [&**range.max(), &[0]].concat();
     let entry = entry_in(&others, &beyond)?;
     copy.write(entry.unwrap_or_else(|| InternalValue::new_tombstone(beyond, 0)))?;

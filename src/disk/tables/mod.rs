@@ -1,11 +1,12 @@
 //! The tables of a keyspace: reading, adding and merging them.
 //!
-//! fjall locks its list of tables while it stores a new list, which takes five fsyncs or more. So
+//! `lsm-tree` locks its list of tables while it stores a new list, which takes five fsyncs or more. So
 //! reads use a copy of the list, [`Tables`], which is replaced afterwards. A snapshot keeps its copy,
 //! and the file of a merged table is removed with the last copy that has the table.
 //!
-//! The threads of fjall do not run, and its write buffers are empty: only this module changes tables.
+//! The write buffers of `lsm-tree` stay empty: only this module changes tables.
 
+mod folders;
 mod garbage;
 mod list;
 mod merge;
@@ -14,22 +15,22 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use fjall::{AbstractTree, AnyTree, Keyspace, SeqNo};
-use lsm_tree::InternalValue;
+use lsm_tree::{AbstractTree, AnyTree, InternalValue, SeqNo};
 use netdb_store::engine::EngineError;
 use parking_lot::{Mutex, RwLock};
 
+pub(crate) use self::folders::{KEYSPACES, folders_in, open_trees};
 pub(crate) use self::garbage::Garbage;
 pub(crate) use self::list::{StoredRecords, Tables};
 pub(crate) use self::merge::TableMerge;
-use crate::failure::engine_error;
+use crate::failure::table_error;
 
-/// Tells fjall that no reader needs its earlier lists, or earlier states of a record.
+/// Tells `lsm-tree` that no reader needs its earlier lists, or earlier states of a record.
 const ONLY_LATEST: SeqNo = SeqNo::MAX;
 
 /// The tables of one keyspace.
 pub(crate) struct TableTree {
-    id: u64,
+    id: u8,
     tree: AnyTree,
     /// The size of the tables that a merge writes.
     table_bytes: u64,
@@ -49,20 +50,29 @@ impl FormerLists {
 }
 
 impl TableTree {
-    /// The tables of `keyspace`, without the content of its write buffers.
-    pub(crate) fn of(keyspace: &Keyspace, table_bytes: u64) -> Self {
+    fn new(id: u8, tree: AnyTree, table_bytes: u64) -> Self {
         Self {
-            id: keyspace.id(),
-            tree: keyspace.tree.clone(),
+            id,
+            tables: RwLock::new(Arc::new(Tables::of(&tree))),
+            tree,
             table_bytes,
-            tables: RwLock::new(Arc::new(Tables::of(&keyspace.tree))),
             changing: Mutex::default(),
         }
     }
 
     /// The number of the keyspace in journals.
-    pub(crate) fn id(&self) -> u64 {
+    pub(crate) fn id(&self) -> u8 {
         self.id
+    }
+
+    /// The highest sequence number in the tables.
+    pub(crate) fn highest_seqno(&self) -> Option<SeqNo> {
+        self.tree.get_highest_persisted_seqno()
+    }
+
+    /// The size of the cache of blocks, which all keyspaces share.
+    pub(crate) fn cache_bytes(&self) -> u64 {
+        self.tree.tree_config().cache.capacity()
     }
 
     /// The present tables.
@@ -99,7 +109,7 @@ impl TableTree {
         Ok(())
     }
 
-    /// Lets reads use the tables that fjall has now.
+    /// Lets reads use the tables that the tree has now.
     fn show(&self, former: &mut FormerLists) {
         let tables = Arc::new(Tables::of(&self.tree));
         former
@@ -125,8 +135,4 @@ impl TableTree {
         let folder = self.tree.tree_config().path.join("tables");
         folder.join(table.to_string())
     }
-}
-
-pub(crate) fn table_error(error: lsm_tree::Error) -> EngineError {
-    engine_error(error.into())
 }

@@ -29,9 +29,9 @@ pub(super) use netdb_store::engine::samples::{actor, batch, hash, row, row_with}
 use netdb_store::engine::*;
 
 /// The length of a file without the zeros at its end.
-fn bytes_used(path: &Path) -> u64 {
+pub(super) fn bytes_used(path: &Path) -> u64 {
     let file = std::fs::File::open(path).unwrap();
-    let used = crate::journal::last_nonzero(&file, 0).unwrap();
+    let used = crate::journal::recovery::last_nonzero(&file, 0).unwrap();
     used.unwrap_or(0)
 }
 
@@ -566,7 +566,7 @@ fn a_directory_of_another_format_is_refused() {
     open(dir.path()).unwrap();
 }
 
-/// fjall opens a journal that is damaged in the middle without an error, and drops what follows.
+/// A journal that is damaged in the middle is cut there, like one that a loss of power has torn.
 /// `SYNCED` shows that confirmed writes are missing: they must not count as deletes.
 #[test]
 fn a_database_behind_what_was_synced_is_refused() {

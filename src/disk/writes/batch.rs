@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fjall::SeqNo;
 use netdb_core::clock::PackedEntries;
 use netdb_core::object::Row;
 use netdb_store::engine::{Batch, EngineError};
@@ -13,9 +12,7 @@ use netdb_store::row_bytes;
 use serde::Serialize;
 
 use super::layer::LiveBlock;
-use crate::journal::ITEM_HEAD_BYTES;
-use crate::journal::items::{DiskRecord, JournalItems};
-use crate::journal::patches::PATCH;
+use crate::journal::items::{DiskRecord, JournalItems, PATCH};
 use crate::pieces::{RowWrite, long_versions, stored_apart};
 use crate::places::{
     Mark, all_after, clock_place, end_of, first_after, index_place, long_name, mark_place,
@@ -25,18 +22,12 @@ use crate::records::{encode_record, encode_sums};
 use crate::tables::TableTree;
 use crate::view::{DatabaseView, Keyspaces};
 
-/// Bytes of a record in a write buffer, besides its place and content.
-const BUFFERED_PER_RECORD: usize = 128;
-
 /// Most batches have fewer bytes besides their rows.
 const BESIDE_ROWS_BYTES: usize = 384;
 
 /// A batch in the form in which the journal gets it.
 pub(super) struct Numbered {
     pub(super) number: u64,
-    /// The sequence number in fjall, which orders the batch among all journal entries and table
-    /// records.
-    pub(super) seqno: SeqNo,
     pub(super) items: JournalItems,
     pub(super) blocks: Vec<(Vec<u8>, LiveBlock)>,
     /// A range in which this batch leaves no rows: its first place, and the first place after it.
@@ -49,7 +40,7 @@ impl Numbered {
     /// Lets reads see the batch. Call this before its writer continues.
     pub(super) fn show(&self, view: &DatabaseView) {
         let records = self.items.records().filter(|one| one.keyspace & PATCH == 0);
-        view.changes.add(self.seqno, records.clone());
+        view.changes.add(records.clone());
         view.gaps.follow(records);
         for (place, block) in &self.blocks {
             view.changes
@@ -109,7 +100,7 @@ impl<'a> BatchBuilder<'a> {
         view: &DatabaseView,
         number: u64,
     ) -> Result<Numbered, EngineError> {
-        let (seqno, indexes) = (view.next_seqno(), &self.keyspaces.indexes);
+        let indexes = &self.keyspaces.indexes;
         let (mut blocks, mut kept_bytes) = (Vec::with_capacity(self.blocks.len()), 0);
         for (place, block) in std::mem::take(&mut self.blocks) {
             let old = view.changes.journaled_block(indexes.id(), &place);
@@ -121,7 +112,7 @@ impl<'a> BatchBuilder<'a> {
                 })?;
             } else {
                 kept_bytes += block.bytes();
-                self.seal(
+                self.put(
                     indexes,
                     place.clone(),
                     Some((None::<Bytes>, Bytes::from(block.encode()))),
@@ -131,14 +122,14 @@ impl<'a> BatchBuilder<'a> {
                 place,
                 LiveBlock {
                     block,
-                    patched: old.map(|_| seqno),
+                    is_patched: old.is_some(),
                 },
             ));
         }
         for batch in self.batches {
             let sums = |out: &mut _| encode_sums(number, &batch.summary, batch.unfinished, out);
             let place = partition_place(batch.partition);
-            self.items.seal(self.keyspaces.sums.id(), &place, sums)?;
+            self.items.encode(self.keyspaces.sums.id(), &place, sums)?;
         }
         let emptied = self.batches.iter().find_map(|batch| {
             let (after, last) = batch.emptied.as_ref()?;
@@ -147,12 +138,10 @@ impl<'a> BatchBuilder<'a> {
             let to = first_after(partition_place(batch.partition), last);
             Some((all_after(batch.partition, after)?, to))
         });
-        let beside = self.items.count() as usize * (BUFFERED_PER_RECORD - ITEM_HEAD_BYTES);
         Ok(Numbered {
             emptied,
             number,
-            seqno,
-            bytes: (self.items.bytes().len() + beside + kept_bytes) as u64,
+            bytes: (self.items.buffered_bytes() + kept_bytes) as u64,
             blocks,
             items: self.items,
         })
@@ -206,7 +195,7 @@ impl<'a> BatchBuilder<'a> {
                 }
             }
             let record = row.as_ref().map(|row| (long_name(key), row));
-            self.seal(&self.keyspaces.rows, place, record)?;
+            self.put(&self.keyspaces.rows, place, record)?;
         }
         for change in &batch.indexes {
             let place = index_place(batch.partition, change.index, &change.key);
@@ -218,9 +207,9 @@ impl<'a> BatchBuilder<'a> {
                 self.blocks.push((place, block.clone()));
             } else if let Some(value) = &change.value {
                 let record = record.map(|name| (name, Bytes::from(value.encode())));
-                self.seal(&self.keyspaces.indexes, place, record)?;
+                self.put(&self.keyspaces.indexes, place, record)?;
             } else {
-                self.seal(&self.keyspaces.indexes, place, record)?;
+                self.put(&self.keyspaces.indexes, place, record)?;
             }
         }
         Ok(())
@@ -229,14 +218,14 @@ impl<'a> BatchBuilder<'a> {
     fn put_clock(&mut self, batch: &Batch) -> Result<(), EngineError> {
         for (actor, entry) in &batch.entries {
             let place = clock_place(batch.partition, *actor);
-            self.seal(&self.keyspaces.clock, place, Some(entry))?;
+            self.put(&self.keyspaces.clock, place, Some(entry))?;
         }
         let frozen = batch.frozen.iter().map(|&(a, set)| (Mark::Frozen(a), set));
         let peers = batch.peers.iter().map(|&peer| (Mark::Peer(peer), true));
         let rebuilding = batch.rebuilding.map(|set| (Mark::Rebuilding, set));
         for (mark, is_set) in frozen.chain(peers).chain(rebuilding) {
             let place = mark_place(batch.partition, mark);
-            self.seal(&self.keyspaces.marks, place, is_set.then_some(()))?;
+            self.put(&self.keyspaces.marks, place, is_set.then_some(()))?;
         }
         Ok(())
     }
@@ -246,7 +235,7 @@ impl<'a> BatchBuilder<'a> {
         let partition = batch.partition;
         let (clock, apart) = view.read_clock(partition)?;
         let place = partition_place(partition);
-        self.seal(&self.keyspaces.clock, place, Some(clock.pack()))?;
+        self.put(&self.keyspaces.clock, place, Some(clock.pack()))?;
         for (actor, entry) in &apart {
             if entry.is_empty() || PackedEntries::takes(entry) {
                 self.remove(&self.keyspaces.clock, &clock_place(partition, *actor))?;
@@ -256,7 +245,7 @@ impl<'a> BatchBuilder<'a> {
     }
 
     /// Writes a record with `value`. `None` removes the record.
-    fn seal(
+    fn put(
         &mut self,
         keyspace: &TableTree,
         place: Vec<u8>,
@@ -265,7 +254,7 @@ impl<'a> BatchBuilder<'a> {
         match value {
             Some(value) => self
                 .items
-                .seal(keyspace.id(), &place, |out| encode_record(&value, out)),
+                .encode(keyspace.id(), &place, |out| encode_record(&value, out)),
             None => self.remove(keyspace, &place),
         }
     }

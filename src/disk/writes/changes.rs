@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 
-use fjall::{SeqNo, Slice};
+use lsm_tree::Slice;
+use netdb_core::placement::PartitionId;
 use netdb_store::engine::EngineError;
 use netdb_store::order::OrderBlock;
 use parking_lot::Mutex;
@@ -36,9 +37,9 @@ type PartitionChanges = Mutex<KeyspaceLayers>;
 
 /// The layers are stored inline, because every batch looks up four of them, and their memory is
 /// seldom in the processor's cache.
-type KeyspaceLayers = SmallVec<[(u64, ChangeLayers); 5]>;
+type KeyspaceLayers = SmallVec<[(u8, ChangeLayers); 5]>;
 
-fn layers_of(all: &KeyspaceLayers, keyspace: u64) -> Option<&ChangeLayers> {
+fn layers_of(all: &KeyspaceLayers, keyspace: u8) -> Option<&ChangeLayers> {
     Some(&all.iter().find(|(id, _)| *id == keyspace)?.1)
 }
 
@@ -63,8 +64,20 @@ impl RecentChanges {
         self.0.iter().filter_map(OnceLock::get).flatten()
     }
 
+    /// The partitions that have changes in a keyspace.
+    pub(crate) fn changed_partitions(&self, keyspace: u8) -> impl Iterator<Item = PartitionId> {
+        let highs = (0..=u8::MAX).zip(&self.0);
+        let used = highs.filter_map(|(high, lows)| Some((high, lows.get()?)));
+        used.flat_map(move |(high, lows)| {
+            let changed = (0..=u8::MAX).zip(lows);
+            let changed =
+                changed.filter(move |(_, one)| layers_of(&one.lock(), keyspace).is_some());
+            changed.map(move |(low, _)| PartitionId(u16::from_be_bytes([high, low])))
+        })
+    }
+
     /// Adds the records of a batch.
-    pub(crate) fn add<'a>(&self, seqno: SeqNo, records: impl Iterator<Item = DiskRecord<'a>>) {
+    pub(crate) fn add<'a>(&self, records: impl Iterator<Item = DiskRecord<'a>>) {
         let mut records = records.peekable();
         while let Some(first) = records.peek() {
             let partition = first.place.first_chunk::<PARTITION_BYTES>();
@@ -80,25 +93,21 @@ impl RecentChanges {
                 while let Some(DiskRecord { place, record, .. }) =
                     records.next_if(|one| one.keyspace == keyspace && is_own(one))
                 {
-                    open.add(PlaceChange {
-                        seqno,
-                        place,
-                        record,
-                    });
+                    open.add(PlaceChange { place, record });
                 }
             }
         }
     }
 
     /// Keeps a block whose first state in the youngest journal has been [added](Self::add).
-    pub(super) fn keep_block(&self, keyspace: u64, place: &[u8], block: LiveBlock) {
+    pub(super) fn keep_block(&self, keyspace: u8, place: &[u8], block: LiveBlock) {
         if let Some(layers) = layers_of(&self.of(place).lock(), keyspace) {
             layers.open.lock().keep_block(place, block);
         }
     }
 
     /// A block as the youngest journal has it, if it is kept.
-    pub(super) fn journaled_block(&self, keyspace: u64, place: &[u8]) -> Option<Arc<OrderBlock>> {
+    pub(super) fn journaled_block(&self, keyspace: u8, place: &[u8]) -> Option<Arc<OrderBlock>> {
         layers_of(&self.of(place).lock(), keyspace)?
             .open
             .lock()
@@ -107,7 +116,7 @@ impl RecentChanges {
 
     /// The latest state of a block, if it is kept decoded. The block's record may be older, because
     /// patches do not update it.
-    pub(crate) fn block(&self, keyspace: u64, place: &[u8]) -> Option<Arc<OrderBlock>> {
+    pub(crate) fn block(&self, keyspace: u8, place: &[u8]) -> Option<Arc<OrderBlock>> {
         let keyspaces = self.of(place).lock();
         let layers = layers_of(&keyspaces, keyspace)?;
         let mut open = layers.open.lock();
@@ -123,7 +132,7 @@ impl RecentChanges {
 
     /// Freezes all changes, and returns them in the order of their places, each layer with its
     /// keyspace. No batch may be added meanwhile, and no earlier layer may be left.
-    pub(super) fn freeze(&self) -> Vec<(u64, SharedLayer)> {
+    pub(super) fn freeze(&self) -> Vec<(u8, SharedLayer)> {
         let mut frozen = Vec::new();
         for partition in self.partitions() {
             for (keyspace, layers) in &mut *partition.lock() {
@@ -146,18 +155,18 @@ impl RecentChanges {
     }
 
     /// The change of a place: `None` without one, `Some(None)` if it removes the record.
-    pub(crate) fn get(&self, keyspace: u64, place: &[u8]) -> Option<Option<Slice>> {
+    pub(crate) fn get(&self, keyspace: u8, place: &[u8]) -> Option<Option<Slice>> {
         let keyspaces = self.of(place).lock();
         let layers = layers_of(&keyspaces, keyspace)?;
         let mut layers = [&layers.open].into_iter().chain(&layers.frozen);
-        layers.find_map(|layer| Some(layer.lock().get(place)?.record.map(Slice::from)))
+        layers.find_map(|layer| Some(layer.lock().get(place)?.sealed()))
     }
 
     /// The records from `from` to before `until`, within one partition: those that `stored` opens,
     /// with the changes.
     pub(crate) fn over<I: Iterator<Item = ScannedRecord>>(
         &self,
-        keyspace: u64,
+        keyspace: u8,
         from: &[u8],
         until: Option<&[u8]>,
         stored: impl FnOnce() -> I,
@@ -174,7 +183,7 @@ impl RecentChanges {
 
     /// The changes of the partitions of these places as they are now.
     pub(crate) fn snapshot(&self, places: [&[u8]; 2]) -> Self {
-        let copy = |(keyspace, layers): &(u64, ChangeLayers)| {
+        let copy = |(keyspace, layers): &(u8, ChangeLayers)| {
             let open = Arc::new(Mutex::new(layers.open.lock().clone()));
             let frozen = layers.frozen.clone();
             (*keyspace, ChangeLayers { open, frozen })
@@ -230,7 +239,7 @@ impl<I> LayeredScan<I> {
         let from = self.rest.0.as_ref().map(|from| &**from);
         let until = self.rest.1.as_deref();
         let changes = places.page(from, until, self.page_size).into_iter();
-        (self.page).extend(changes.map(|one| (one.place.into(), one.record.map(Slice::from))));
+        (self.page).extend(changes.map(|one| (one.place.into(), one.sealed())));
         drop(places);
         if let Some((last, _)) = self.page.get(self.page_size - 1) {
             (self.layer, self.rest.0) = (Some(layer), Bound::Excluded(last.clone()));
@@ -272,8 +281,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::records::sealed;
 
-    const ROWS: u64 = 1;
+    const ROWS: u8 = 1;
 
     fn place(n: u8) -> Slice {
         [0, 7, n][..].into()
@@ -291,12 +301,12 @@ mod tests {
             let (mut all, mut stored) = (BTreeMap::new(), BTreeMap::new());
             for (round, writes) in (0..).zip(rounds) {
                 for (n, is_put) in writes {
-                    let record = is_put.then(|| Slice::from(&[round][..]));
+                    let record = is_put.then_some([round]);
                     all.remove(&place(n));
-                    all.extend(record.clone().map(|record| (place(n), record)));
+                    all.extend(record.map(|record| (place(n), sealed(&place(n), &record))));
                     if round > 0 {
-                        let (place, record) = (&*place(n), record.as_deref());
-                        changes.add(0, [DiskRecord { keyspace: ROWS, place, record }].into_iter());
+                        let (place, record) = (&*place(n), record.as_ref().map(|one| &one[..]));
+                        changes.add([DiskRecord { keyspace: ROWS, place, record }].into_iter());
                         // Reads between the writes leave several runs.
                         if n % 4 == 0 {
                             changes.over(ROWS, place, None, std::iter::empty).next();

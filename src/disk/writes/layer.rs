@@ -8,23 +8,23 @@ use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-use fjall::SeqNo;
 use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
+use lsm_tree::Slice;
 use netdb_store::engine::EngineError;
 use netdb_store::order::OrderBlock;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::journal::patches::block_record;
 use crate::places::is_block_place;
+use crate::records::{block_record, sealed};
 
 /// Each chunk has an eighth of the bytes so far, within these bounds: there are a thousand layers, and
 /// most stay small.
 const CHUNK_BYTES_MIN: usize = 256;
 const CHUNK_BYTES_MAX: usize = 32 * 1024;
 
-/// Bytes before the place of a change: its sequence number and two lengths.
-const HEAD_BYTES: usize = 14;
+/// Bytes before the place of a change: two lengths.
+const HEAD_BYTES: usize = 6;
 
 /// The value of a record's length field that marks a removal.
 const REMOVED: u32 = u32::MAX;
@@ -32,14 +32,18 @@ const REMOVED: u32 = u32::MAX;
 /// One change of a place.
 #[derive(Clone, Copy)]
 pub(super) struct PlaceChange<'a> {
-    /// The sequence number of its batch in the journal.
-    pub(super) seqno: SeqNo,
     pub(super) place: &'a [u8],
-    /// `None` removes the record.
+    /// The record without its checksum. `None` removes the record.
     pub(super) record: Option<&'a [u8]>,
 }
 
 impl PlaceChange<'_> {
+    /// The record as the tables have it. The checksum is computed only now, because most changes are
+    /// replaced before a read or a checkpoint takes them.
+    pub(super) fn sealed(&self) -> Option<Slice> {
+        self.record.map(|record| sealed(self.place, record))
+    }
+
     fn bytes(&self) -> usize {
         HEAD_BYTES + self.place.len() + self.record.map_or(0, <[u8]>::len)
     }
@@ -68,7 +72,6 @@ impl ChangeChunks {
         let (spot, out) = (self.end(), &mut self.open);
         // The casts cannot truncate, because the journal has the same limits on lengths.
         let length = change.record.map_or(REMOVED, |record| record.len() as u32);
-        out.extend_from_slice(&change.seqno.to_ne_bytes());
         out.extend_from_slice(&(change.place.len() as u16).to_ne_bytes());
         out.extend_from_slice(&length.to_ne_bytes());
         out.extend_from_slice(change.place);
@@ -96,11 +99,10 @@ impl ChangeChunks {
         let (head, rest) = chunk
             .get(offset as usize..)?
             .split_first_chunk::<HEAD_BYTES>()?;
-        let [seqno @ .., k, l, a, b, c, d] = *head;
+        let [k, l, a, b, c, d] = *head;
         let (place, rest) = rest.split_at(u16::from_ne_bytes([k, l]).into());
         let length = u32::from_ne_bytes([a, b, c, d]);
         Some(PlaceChange {
-            seqno: SeqNo::from_ne_bytes(seqno),
             place,
             record: (length != REMOVED).then(|| &rest[..length as usize]),
         })
@@ -115,8 +117,8 @@ impl ChangeChunks {
 #[derive(Clone)]
 pub(super) struct LiveBlock {
     pub(super) block: Arc<OrderBlock>,
-    /// The sequence number of the block's last patch; none while the block's record is up to date.
-    pub(super) patched: Option<SeqNo>,
+    /// Whether the block's record is outdated, because the journal has later states as patches.
+    pub(super) is_patched: bool,
 }
 
 /// The changes of one layer, and the indexes that reads have built over them.
@@ -180,12 +182,11 @@ impl ChangeLayer {
 
     /// Brings the records of the patched blocks up to date.
     pub(super) fn write_blocks(&mut self) -> Result<(), EngineError> {
-        for (place, LiveBlock { block, patched }) in std::mem::take(&mut self.blocks) {
-            if let Some(seqno) = patched {
+        for (place, LiveBlock { block, is_patched }) in std::mem::take(&mut self.blocks) {
+            if is_patched {
                 self.add(PlaceChange {
-                    seqno,
                     place: &place,
-                    record: Some(&block_record(&place, block.encode())?),
+                    record: Some(&block_record(block.encode())?),
                 });
             }
         }
@@ -343,7 +344,6 @@ mod tests {
     fn a_copy_of_a_layer_shares_a_long_record() {
         let (mut layer, long) = (ChangeLayer::default(), vec![1; 1 << 20]);
         layer.add(PlaceChange {
-            seqno: 1,
             place: b"place",
             record: Some(&long),
         });

@@ -203,7 +203,6 @@ fn kinds(data: &Path) -> BTreeMap<&'static str, Vec<PathBuf>> {
             "LOCK" => "LOCK",
             "generation" => "generation",
             "identity" => "identity",
-            "version" => "version of the database",
             "current" => "pointer to a list",
             name if name.ends_with(".jnl") => "journal",
             _ if folder.is_some_and(|folder| folder == "tables") => "table",

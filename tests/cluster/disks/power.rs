@@ -225,7 +225,6 @@ fn a_power_cut_just_after_a_journal_was_begun_takes_nothing_that_was_on_disk() {
     const FILL_BYTES: usize = 1024 * 1024;
     // A small budget, so that a full journal is soon flushed to tables and a new one begun.
     let little = ["--memory-budget", "32MB"];
-    // Each value is compressed by itself, so they can all be the same.
     let mut rng = SmallRng::seed_from_u64(1);
     let noise = (0..FILL_BYTES).map(|_| rng.random_range('!'..='~'));
     let noise: String = noise.collect();

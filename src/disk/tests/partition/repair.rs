@@ -232,7 +232,7 @@ fn a_note_survives_a_repair() {
             .unwrap()
             .put_metadata(b"the roster")
             .unwrap();
-        fs::write(dir.path().join("fjall/version"), [0; 4]).unwrap();
+        fs::write(dir.path().join("fjall/keyspaces/1/current"), [0; 4]).unwrap();
         assert!(!look(dir.path()).is_whole());
         let repaired = repair(dir.path(), &ACCEPTING, &mut |_, _, _| {}).unwrap();
         assert!(repaired.set_aside.is_some());
@@ -396,7 +396,7 @@ fn what_was_dropped_is_not_missed_when_a_directory_is_damaged() {
     let found = look(dir.path());
     assert!(found.is_whole(), "{found:?}");
     assert_eq!(found.rebuilding, [PartitionId(2)]);
-    fs::write(dir.path().join("fjall/version"), [0; 4]).unwrap();
+    fs::write(dir.path().join("fjall/keyspaces/1/current"), [0; 4]).unwrap();
     let refused = repair(dir.path(), &HOW, &mut |_, _, _| {}).unwrap_err();
     assert!(matches!(
         refused,
@@ -421,11 +421,11 @@ fn a_partition_that_waits_no_more_may_be_the_only_copy() {
         drop(engine);
         let damaged = tempfile::tempdir().unwrap();
         let copy = damaged.path();
-        fs::create_dir(copy.join("fjall")).unwrap();
+        fs::create_dir_all(copy.join("fjall/keyspaces/1")).unwrap();
         for file in ["FORMAT", "SYNCED", "KEYSPACE", "REPLICAS"] {
             fs::copy(dir.path().join(file), copy.join(file)).unwrap();
         }
-        fs::write(copy.join("fjall/version"), [0; 4]).unwrap();
+        fs::write(copy.join("fjall/keyspaces/1/current"), [0; 4]).unwrap();
         if waits {
             assert_eq!(
                 rebuilding(&repair(copy, &HOW, &mut |_, _, _| {}).unwrap()),
@@ -514,7 +514,7 @@ fn a_database_that_lacks_confirmed_writes_waits_for_others_as_a_whole() {
 fn a_database_that_cannot_be_opened_is_set_aside_as_a_whole() {
     let dir = tempfile::tempdir().unwrap();
     fill(dir.path(), true);
-    fs::write(dir.path().join("fjall/version"), [0; 4]).unwrap();
+    fs::write(dir.path().join("fjall/keyspaces/1/current"), [0; 4]).unwrap();
     let found = look(dir.path());
     assert_eq!(bad(&found), [0, 1, 2, 3]);
     let memory = MemoryBudget::default();

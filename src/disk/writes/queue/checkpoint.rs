@@ -1,21 +1,21 @@
 //! Checkpoints: the changed records go to the tables, each once, and their journal is removed.
 //!
-//! A record keeps the sequence number of its batch, and the tables get no batch of the next journal.
-//! The replay of a journal relies on both: in each keyspace it skips the batches up to the highest
-//! number in the tables.
+//! All records get the sequence number of their journal, and the tables get no batch of the next
+//! journal. A replay relies on both: in each keyspace it skips the frames up to the highest number in
+//! the tables.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread;
 
-use lsm_tree::{InternalValue, ValueType};
+use lsm_tree::{InternalValue, SeqNo, ValueType};
 use netdb_store::Index;
 use netdb_store::engine::EngineError;
 
 use super::merging::GarbagePart;
 use super::{POLL, QueueState, WriteQueue};
-use crate::journal::adopt_next;
-use crate::journal::file::{JournalFile, discard_journals};
+use crate::journal::file::JournalFile;
+use crate::journal::{adopt_next, discard_journals};
 use crate::places::index_of;
 use crate::tables::TableTree;
 use crate::view::DatabaseView;
@@ -25,7 +25,8 @@ use crate::writes::layer::PlaceChange;
 /// What a checkpoint is writing.
 pub(super) struct FrozenChanges {
     /// The frozen layers, each with the number of its keyspace.
-    layers: Vec<(u64, SharedLayer)>,
+    layers: Vec<(u8, SharedLayer)>,
+    seqno: SeqNo,
     /// The first journal with later changes.
     next_journal: u64,
 }
@@ -99,15 +100,10 @@ impl WriteQueue {
         frozen: FrozenChanges,
         part: Option<GarbagePart>,
     ) -> Result<(), EngineError> {
-        let FrozenChanges {
-            layers,
-            next_journal,
-        } = frozen;
         view.changes.drop_frozen();
-        drop(layers);
+        drop(frozen.layers);
         self.state.lock().frozen_bytes = 0;
-        discard_journals(&self.dir, self.first_journal, next_journal)
-            .map_err(|error| self.cannot(error))?;
+        discard_journals(&self.dir, frozen.next_journal).map_err(|error| self.cannot(error))?;
         self.begin_merges(part);
         Ok(())
     }
@@ -115,12 +111,13 @@ impl WriteQueue {
     /// Ends the journal after the last batch, and returns the changes up to there. Commits go on in the
     /// next journal at once. Only a sync waits until that journal would be found after a loss of power.
     fn begin_next_journal(&self, view: &DatabaseView) -> Result<FrozenChanges, EngineError> {
-        let next_journal = self.journal.lock().number() + 1;
-        let next =
-            JournalFile::next(&self.dir, next_journal).map_err(|error| self.cannot(error))?;
+        let (number, seqno) = self.journal.lock().numbers();
+        let next_journal = number + 1;
+        let next = JournalFile::next(&self.dir, next_journal, seqno + 1);
+        let next = next.map_err(|error| self.cannot(error))?;
         let mut forced = self.forced.lock();
         let mut state = self.state.lock();
-        let (layers, last, seqno) = (view.changes.freeze(), state.number, view.next_seqno());
+        let (layers, last) = (view.changes.freeze(), state.number);
         state.last_of_journal = Some(last);
         self.progress.notify_all();
         while state.is_waiting(last) && self.look_failed().is_ok() {
@@ -130,7 +127,7 @@ impl WriteQueue {
         self.progress.notify_all();
         let mut journal = self.journal.lock();
         self.look_failed()?;
-        journal.end(seqno).map_err(|error| self.cannot(error))?;
+        journal.end().map_err(|error| self.cannot(error))?;
         let ended = std::mem::replace(&mut *forced, next.file());
         *journal = next;
         state.frozen_bytes = std::mem::take(&mut state.journaled_bytes);
@@ -140,6 +137,7 @@ impl WriteQueue {
         adopt_next(&self.dir, next_journal).map_err(|error| self.cannot(error))?;
         Ok(FrozenChanges {
             layers,
+            seqno,
             next_journal,
         })
     }
@@ -150,7 +148,7 @@ impl FrozenChanges {
     pub(super) fn write(&self, view: &DatabaseView, tree: &TableTree) -> Result<(), EngineError> {
         let own = self.layers.iter().filter(|(id, _)| *id == tree.id());
         let mut records = own
-            .flat_map(|(_, layer)| records_of(view, tree, layer))
+            .flat_map(|(_, layer)| records_of(view, tree, layer, self.seqno))
             .peekable();
         match records.peek() {
             Some(_) => tree.add(records),
@@ -166,6 +164,7 @@ fn records_of(
     view: &DatabaseView,
     tree: &TableTree,
     layer: &SharedLayer,
+    seqno: SeqNo,
 ) -> impl Iterator<Item = lsm_tree::Result<InternalValue>> {
     let is_absent = move |place: &[u8]| match tree.id() {
         id if id == view.keyspaces.rows.id() => {
@@ -180,12 +179,8 @@ fn records_of(
         }
     };
     let stored = move |change: PlaceChange<'_>, began_with_record: bool| {
-        let PlaceChange {
-            seqno,
-            place,
-            record,
-        } = change;
-        match record {
+        let place = change.place;
+        match change.sealed() {
             Some(record) => Some(InternalValue::from_components(
                 place,
                 record,
@@ -203,7 +198,7 @@ fn records_of(
     failure.into_iter().chain(layer.into_latest(stored).map(Ok))
 }
 
-/// The guard of a checkpoint's thread, with a flag that the checkpoint succeeded. fjall panics at
+/// The guard of a checkpoint's thread, with a flag that the checkpoint succeeded. `lsm-tree` panics at
 /// some damage, so the guard wakes all waiters however the thread ends.
 struct RunningCheckpoint<'a>(&'a Arc<WriteQueue>, bool);
 

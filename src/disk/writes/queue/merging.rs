@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use super::{POLL, WriteQueue};
 use crate::failure::guarded;
 use crate::files::room_of;
-use crate::tables::{FormerLists, Garbage, TableMerge, TableTree, Tables};
-use crate::view::{DatabaseView, KEYSPACES};
+use crate::tables::{FormerLists, Garbage, KEYSPACES, TableMerge, TableTree, Tables};
+use crate::view::DatabaseView;
 
 /// Less garbage in a keyspace is not worth a merge, in bytes.
 pub(crate) const GARBAGE_BYTES_MIN: u64 = 1024 * 1024;
@@ -334,7 +334,7 @@ impl WriteQueue {
     }
 }
 
-/// The guard of a keyspace's merge thread. fjall panics at some damage, so the guard then fails the
+/// The guard of a keyspace's merge thread. `lsm-tree` panics at some damage, so the guard then fails the
 /// engine, and nobody waits for the thread.
 struct MergingThread<'a>(&'a WriteQueue, usize);
 

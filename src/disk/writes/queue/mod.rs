@@ -60,9 +60,8 @@ const REREAD_BYTES_MAX: u64 = 16 * 1024;
 /// Writes batches to the journal, in order.
 pub(crate) struct WriteQueue {
     held: OpenView,
-    /// The folder of the journals, and the number of the first that this opening writes.
+    /// The folder of the journals.
     dir: PathBuf,
-    first_journal: u64,
     journal: Mutex<JournalFile>,
     /// The file of the youngest journal. Locked during an fsync, because the system reports the
     /// error of an fsync only once.
@@ -135,7 +134,8 @@ impl WriteQueue {
             (_, 0) => memory.buffer_bytes(),
             (_, total_bytes) => memory.buffer_bytes_within(total_bytes / BUFFER_PART),
         };
-        let is_long = opened.has_older_journal || opened.journal_end > REREAD_BYTES_MAX;
+        let is_long =
+            opened.journals.awaits_checkpoint || opened.journals.end.bytes > REREAD_BYTES_MAX;
         let queue = Arc::new(Self::new(dir, opened, buffer_bytes)?);
         queue.held.with(|view| queue.estimate_if_tight(view))?;
         let space = queue.held.with(|view| queue.space(Some(view)))?;
@@ -148,12 +148,11 @@ impl WriteQueue {
     }
 
     fn new(dir: PathBuf, opened: OpenDatabase, buffer_bytes: u64) -> Result<Self, EngineError> {
-        let journal = JournalFile::continued(&dir, opened.journal_end);
+        let journal = JournalFile::continued(&dir, opened.journals.end, opened.replayed.next_seqno);
         let journal = journal.map_err(files::io("cannot continue the journal in", &dir))?;
         Ok(Self {
             held: OpenView::new(opened.view),
             dir,
-            first_journal: journal.number(),
             forced: Mutex::new(journal.file()),
             journal: Mutex::new(journal),
             merges: Merges::default(),
@@ -166,7 +165,7 @@ impl WriteQueue {
             syncs: Mutex::default(),
             state: Mutex::new(QueueState {
                 number: opened.batch,
-                journaled_bytes: opened.buffered,
+                journaled_bytes: opened.replayed.buffered_bytes,
                 ..QueueState::default()
             }),
             progress: Condvar::new(),
@@ -261,7 +260,9 @@ impl WriteQueue {
         let mut journal = self.journal.lock();
         self.look_failed()?;
         self.has_staged.store(true, Ordering::Release);
-        (journal.append(batch.seqno, &batch.items)).map_err(|error| self.cannot(error))?;
+        journal
+            .append(&batch.items)
+            .map_err(|error| self.cannot(error))?;
         drop(journal);
         if !is_staged {
             self.flush()?;

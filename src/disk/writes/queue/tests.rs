@@ -5,14 +5,16 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use bytes::Bytes;
+use lsm_tree::{InternalValue, ValueType};
 use netdb_core::placement::PartitionId;
 use netdb_store::MemoryBudget;
 use netdb_store::engine::{Engine, Piece};
 
 use super::*;
 use crate::Fjall;
-use crate::journal::items::{DiskRecord, JournalItems};
-use crate::journal::{journal, journals, last_nonzero, next_journal};
+use crate::journal::items::DiskRecord;
+use crate::journal::recovery::last_nonzero;
+use crate::journal::{journal, journals, next_journal};
 use crate::tables::{Garbage, TableMerge, TableTree, Tables};
 use crate::tests::{batch, by_index, eventually, names, open, row, rows};
 use crate::view::Keyspaces;
@@ -43,19 +45,26 @@ impl WriteQueue {
         self.await_rest();
     }
 
-    /// Stores any bytes as a record, while nothing else is written.
-    pub(crate) fn plant(&self, of: fn(&Keyspaces) -> &TableTree, place: &[u8], record: &[u8]) {
+    /// Stores any bytes as a record in the tables, while nothing else is written.
+    pub(crate) fn plant(
+        self: &Arc<Self>,
+        of: fn(&Keyspaces) -> &TableTree,
+        place: &[u8],
+        record: &[u8],
+    ) {
+        let (_, seqno) = self.journal.lock().numbers();
+        // The second checkpoint makes the sequence number free for the record.
+        (0..2).for_each(|_| self.checkpoint_now());
+        let record = InternalValue::from_components(place, record, seqno + 1, ValueType::Value);
         let planted = self.held.with(|view| {
-            let (mut items, seqno) = (JournalItems::default(), view.next_seqno());
-            items.put(DiskRecord {
-                keyspace: of(&view.keyspaces).id(),
+            let tree = of(&view.keyspaces);
+            let one = DiskRecord {
+                keyspace: tree.id(),
                 place,
-                record: Some(record),
-            })?;
-            self.journal.lock().append(seqno, &items).unwrap();
-            self.journal.lock().flush().unwrap();
-            view.changes.add(seqno, items.records());
-            Ok(())
+                record: Some(&[]),
+            };
+            view.gaps.follow([one].into_iter());
+            tree.add([Ok(record)].into_iter())
         });
         planted.unwrap();
     }
@@ -119,16 +128,16 @@ fn a_journal_that_outlives_its_checkpoint_undoes_nothing() {
         put(&engine, key, n).unwrap();
     }
     remove(&engine, b"d");
-    let before = journals_in(dir.path());
+    // A second name keeps the file when the checkpoint removes it.
+    let (first, kept) = (journal(&engine.queue.dir, 0), dir.path().join("kept"));
+    fs::hard_link(&first, &kept).unwrap();
     engine.queue.checkpoint_now();
     put(&engine, b"a", 5).unwrap();
     remove(&engine, b"b");
     let expected = rows(&engine, 0);
     assert_eq!(expected.len(), 2);
     drop(engine);
-    for (path, bytes) in before {
-        fs::write(path, bytes).unwrap();
-    }
+    fs::rename(kept, first).unwrap();
     for _ in 0..2 {
         let engine = open(dir.path()).unwrap();
         assert_eq!(rows(&engine, 0), expected);
@@ -136,6 +145,27 @@ fn a_journal_that_outlives_its_checkpoint_undoes_nothing() {
         merge_rows(&engine);
         assert_eq!(rows(&engine, 0), expected);
     }
+}
+
+/// The process ends during a checkpoint, and the disk then loses the end of the full journal. The last
+/// batch is there, so `SYNCED` cannot show the loss.
+#[test]
+fn a_journal_that_lost_batches_before_the_next_one_is_damage() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    put(&engine, b"a", 1).unwrap();
+    let (_, end) = engine.queue.journal.lock().position();
+    put(&engine, b"b", 2).unwrap();
+    let queue = &engine.queue;
+    queue.held.with(|view| queue.freeze(view)).unwrap();
+    put(&engine, b"c", 3).unwrap();
+    let full = File::options().write(true).open(journal(&queue.dir, 0));
+    drop(engine);
+    full.unwrap().set_len(end).unwrap();
+    assert!(open(dir.path()).is_err_and(|error| error.is_damage()));
+    let (scratch, keyspace) = (dir.path().join("scratch"), Some(Default::default()));
+    let examined = crate::examine(dir.path(), &scratch, keyspace, &mut |_, _, _| {});
+    assert!(examined.unwrap().reason().contains("has lost batches"));
 }
 
 #[test]
@@ -203,7 +233,7 @@ fn journals_stay_short_and_every_batch_is_kept() {
         }
     };
     thread::scope(|scope| (0..3).for_each(|id| drop(scope.spawn(move || write(id)))));
-    assert!(engine.queue.journal.lock().number() > 3);
+    assert!(engine.queue.journal.lock().position().0 > 3);
     let expected = [0, 1, 2].map(|id| rows(&engine, id));
     let again = engine.reopen().unwrap();
     assert_eq!(again.lost, 0);
