@@ -13,7 +13,7 @@ use std::mem::replace;
 
 use netdb_store::engine::{EngineError, Reclaim};
 
-use super::Fjall;
+use super::DiskEngine;
 use super::view::DatabaseView;
 use crate::tables::{Garbage, TableTree};
 use crate::writes::queue::merging::{GARBAGE_BYTES_MIN, GarbagePart};
@@ -79,7 +79,7 @@ impl LastLook {
     }
 }
 
-impl Fjall {
+impl DiskEngine {
     /// Begins the checkpoint and the merges that are worth their work.
     pub(super) fn free_leftovers(
         &self,

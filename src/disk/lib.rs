@@ -87,7 +87,7 @@ use self::writes::queue::WriteQueue;
 use self::writes::synced::Synced;
 
 /// Keeps partitions in a directory.
-pub struct Fjall {
+pub struct DiskEngine {
     dir: PathBuf,
     memory: MemoryBudget,
     mended: Option<Mended>,
@@ -125,7 +125,7 @@ impl Replicated {
     }
 }
 
-impl Fjall {
+impl DiskEngine {
     /// Opens the directory, or creates it. `memory` limits the memory for its data.
     ///
     /// Refused if another process has the directory, if it has another format, or if synced writes
@@ -230,7 +230,7 @@ impl Fjall {
     }
 }
 
-impl Engine for Fjall {
+impl Engine for DiskEngine {
     fn reader(&self) -> &dyn Reader {
         self.queue.held()
     }
@@ -329,7 +329,7 @@ impl Engine for Fjall {
     }
 }
 
-impl Drop for Fjall {
+impl Drop for DiskEngine {
     fn drop(&mut self) {
         self.queue.close();
     }

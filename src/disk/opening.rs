@@ -86,7 +86,7 @@ mod tests {
     use netdb_store::engine::Engine;
 
     use crate::tests::{batch, bytes_used, eventually, open, row, rows};
-    use crate::{Fjall, journal};
+    use crate::{DiskEngine, journal};
 
     use super::*;
 
@@ -96,7 +96,7 @@ mod tests {
         (number, bytes_used(&path))
     }
 
-    fn write(engine: &Fjall, starts: u64) {
+    fn write(engine: &DiskEngine, starts: u64) {
         let written = batch(0, &[(b"key", Some(row(starts, 100)))], &[(starts, 1)]);
         engine.commit(&written).unwrap();
     }

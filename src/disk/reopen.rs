@@ -13,14 +13,14 @@ use std::sync::{Arc, Weak};
 
 use netdb_store::engine::{EngineError, Reopened};
 
-use super::Fjall;
+use super::DiskEngine;
 use super::files::io;
 use super::journal::recovery::write_again;
 
 /// Bytes of the file that tests whether the disk takes writes: more than one block of any disk.
 const PROBE_BYTES: usize = 64 * 1024;
 
-impl Fjall {
+impl DiskEngine {
     /// Closes this opening, if the disk takes writes, and opens the directory again.
     pub(super) fn open_again(&self) -> Result<Reopened, EngineError> {
         self.probe()?;

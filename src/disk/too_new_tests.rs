@@ -37,8 +37,8 @@ fn how() -> Repair {
     }
 }
 
-fn filled(dir: &Path) -> Arc<Fjall> {
-    let engine = Arc::new(Fjall::open(dir, MemoryBudget::new(0)).unwrap());
+fn filled(dir: &Path) -> Arc<DiskEngine> {
+    let engine = Arc::new(DiskEngine::open(dir, MemoryBudget::new(0)).unwrap());
     engine.place_by(placed()).unwrap();
     let options = Options {
         keyspace: placed(),

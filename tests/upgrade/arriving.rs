@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::placement::{Keyspace, PartitionId};
-use netdb_disk::Fjall;
+use netdb_disk::DiskEngine;
 use netdb_store::engine::Engine;
 use netdb_store::exchange::{FullRequest, NameRange};
 use netdb_store::{
@@ -41,8 +41,8 @@ pub fn options() -> Options {
 }
 
 /// Opens a directory; `opening` is a new number for each opening.
-pub fn open(directory: &Path, opening: u64) -> (Arc<Fjall>, Partition) {
-    let engine = Arc::new(Fjall::open(directory, MemoryBudget::new(0)).unwrap());
+pub fn open(directory: &Path, opening: u64) -> (Arc<DiskEngine>, Partition) {
+    let engine = Arc::new(DiskEngine::open(directory, MemoryBudget::new(0)).unwrap());
     engine.place_by(options().keyspace).unwrap();
     let actor = ActorId {
         node: NodeId(opening),

@@ -38,7 +38,7 @@ use netdb_store::engine::{
 use netdb_store::place_of;
 use netdb_store::{MemoryBudget, verify};
 
-use super::Fjall;
+use super::DiskEngine;
 use super::failure::guarded;
 use super::files::{self, DirectoryLock, fsync_dir, lock};
 use examine::{Examined, ExaminedCopy, OnProgress, look, reported};
@@ -86,13 +86,13 @@ pub struct SetAside {
 /// has. No other process can take the directory in between.
 ///
 /// # Errors
-/// As [`Fjall::open`], [`Fjall::place_by`] and [`repair`].
+/// As [`DiskEngine::open`], [`DiskEngine::place_by`] and [`repair`].
 pub fn open_or_repair(
     dir: &Path,
     memory: MemoryBudget,
     keyspace: Keyspace,
     how: &Repair,
-) -> Result<(Fjall, Option<Repaired>), EngineError> {
+) -> Result<(DiskEngine, Option<Repaired>), EngineError> {
     fs::create_dir_all(dir).map_err(files::io("cannot create data directory", dir))?;
     let lock = Arc::new(lock(dir)?);
     let open = || guarded(|| open_checked(dir, memory, keyspace, lock.clone()));
@@ -119,8 +119,8 @@ fn open_checked(
     memory: MemoryBudget,
     keyspace: Keyspace,
     lock: Arc<DirectoryLock>,
-) -> Result<Fjall, EngineError> {
-    let engine = Fjall::open_locked(dir, memory, lock)?;
+) -> Result<DiskEngine, EngineError> {
+    let engine = DiskEngine::open_locked(dir, memory, lock)?;
     engine.place_by(keyspace)?;
     for partition in keyspace.all_and_system() {
         let loaded = engine.reader().load(partition)?;
@@ -186,7 +186,7 @@ fn rebuild(
     let cannot = || files::io("cannot make a new database in", &building);
     remove(&building).map_err(cannot())?;
     let name = free_name(&dir.join(QUARANTINE), how.now_s);
-    let engine = Fjall::open(&building, MemoryBudget::new(0))?;
+    let engine = DiskEngine::open(&building, MemoryBudget::new(0))?;
     engine.place_by(keyspace)?;
     let mut builder = Builder {
         looked,
@@ -223,7 +223,7 @@ fn rebuild(
 struct Builder<'a> {
     looked: &'a ExaminedCopy,
     how: &'a Repair,
-    engine: &'a Fjall,
+    engine: &'a DiskEngine,
     done: SetAside,
 }
 

@@ -81,14 +81,14 @@ mod tests {
     use netdb_store::engine::{Batch, Engine};
 
     use super::*;
-    use crate::Fjall;
+    use crate::DiskEngine;
 
     #[test]
     fn a_directory_is_told_from_without_a_change() {
         let directory = tempfile::tempdir().unwrap();
         let dir = directory.path();
         assert!(overview(dir).unwrap().is_none());
-        let engine = Fjall::open(dir, MemoryBudget::new(0)).unwrap();
+        let engine = DiskEngine::open(dir, MemoryBudget::new(0)).unwrap();
         engine.place_by(Keyspace::default()).unwrap();
         engine.put_metadata(b"a note").unwrap();
         let batch = |partition, peers| Batch {

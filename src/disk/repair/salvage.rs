@@ -16,7 +16,7 @@ use netdb_store::elements::{CollectionStats, StatsUpdate};
 use netdb_store::engine::{Batch, Engine, EngineError, Piece, Reader, index_pieces};
 use netdb_store::order::{OrderUpdate, StoredOrder};
 
-use crate::Fjall;
+use crate::DiskEngine;
 use crate::failure::guarded;
 use crate::reader::OpenView;
 
@@ -49,7 +49,7 @@ pub(super) fn salvage(
     partition: PartitionId,
     keyspace: Keyspace,
     actor: ActorId,
-    to: &Fjall,
+    to: &DiskEngine,
 ) -> Result<Salvaged, EngineError> {
     let mut salvage = Salvage {
         partition,
@@ -78,7 +78,7 @@ struct Salvage<'a> {
     partition: PartitionId,
     keyspace: Keyspace,
     actor: ActorId,
-    to: &'a Fjall,
+    to: &'a DiskEngine,
     clock: Clock,
     totals: Totals,
     unreadable: u64,

@@ -216,7 +216,7 @@ fn a_clear_that_was_written_in_part_has_not_happened() {
 fn what_is_in_tables_is_cleared_too() {
     let dir = tempfile::tempdir().unwrap();
     // The smallest write buffers.
-    let small = || Fjall::open(dir.path(), MemoryBudget::new(0)).unwrap();
+    let small = || DiskEngine::open(dir.path(), MemoryBudget::new(0)).unwrap();
     let engine = small();
     let keys: Vec<String> = (0..300).map(|n| format!("key {n:03}")).collect();
     for round in 0..20 {

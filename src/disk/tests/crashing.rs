@@ -9,12 +9,12 @@ use netdb_store::engine::Engine;
 use netdb_store::{MemoryBudget, RowBudget};
 
 use super::checkpoint::FrozenChanges;
-use crate::Fjall;
+use crate::DiskEngine;
 use crate::journal::journal;
 
 /// A directory, and its present opening.
 pub struct CrashingDisk {
-    engine: Arc<Fjall>,
+    engine: Arc<DiskEngine>,
     /// With the number of keyspaces that have their tables.
     checkpoint: Option<(FrozenChanges, usize)>,
     /// The journal and its length at the last fsync.
@@ -26,7 +26,8 @@ pub struct CrashingDisk {
 impl CrashingDisk {
     /// An empty disk.
     pub fn new(dir: &Path) -> Self {
-        let engine = uncached(Fjall::open(dir, MemoryBudget::new(1 << 40)).expect("a directory"));
+        let engine =
+            uncached(DiskEngine::open(dir, MemoryBudget::new(1 << 40)).expect("a directory"));
         Self {
             engine,
             checkpoint: None,
@@ -106,16 +107,16 @@ impl CrashingDisk {
     }
 
     fn open(&mut self) {
-        let Fjall {
+        let DiskEngine {
             dir, memory, lock, ..
         } = &*self.engine;
-        let opened = Fjall::open_locked(dir, *memory, lock.clone());
+        let opened = DiskEngine::open_locked(dir, *memory, lock.clone());
         self.engine = uncached(opened.expect("a readable disk"));
     }
 }
 
 /// With room for few rows, so that most reads reach the recent changes or the tables.
-fn uncached(mut engine: Fjall) -> Arc<Fjall> {
+fn uncached(mut engine: DiskEngine) -> Arc<DiskEngine> {
     // An opening may begin a checkpoint, whose steps no seed decides.
     while engine.queue.is_checkpointing() {
         std::thread::yield_now();

@@ -44,8 +44,8 @@ pub(super) fn eventually(what: &str, is_so: impl Fn() -> bool) {
     }
 }
 
-pub(super) fn open(dir: &Path) -> Result<Fjall, EngineError> {
-    Fjall::open(dir, MemoryBudget::default())
+pub(super) fn open(dir: &Path) -> Result<DiskEngine, EngineError> {
+    DiskEngine::open(dir, MemoryBudget::default())
 }
 
 pub(super) fn load(engine: &dyn Engine, partition: u16) -> Loaded {
@@ -326,7 +326,7 @@ fn simulated_keeps_marks() {
 }
 
 #[test]
-fn fjall_keeps_marks() {
+fn engine_keeps_marks() {
     let dir = tempfile::tempdir().unwrap();
     marks(Arc::new(open(dir.path()).unwrap()), |engine| {
         drop(engine);
@@ -344,7 +344,7 @@ fn simulated_passes_the_suite() {
 }
 
 #[test]
-fn fjall_passes_the_suite() {
+fn engine_passes_the_suite() {
     let dir = tempfile::tempdir().unwrap();
     suite(Arc::new(open(dir.path()).unwrap()), |engine| {
         drop(engine);
@@ -399,13 +399,13 @@ fn reopening(engine: &dyn Engine) -> Arc<dyn Engine> {
 #[test]
 fn every_engine_opens_again() {
     let dir = tempfile::tempdir().unwrap();
-    let fjall = open(dir.path()).unwrap();
-    let space = fjall.space().unwrap().expect("it is on a disk");
+    let engine = open(dir.path()).unwrap();
+    let space = engine.space().unwrap().expect("it is on a disk");
     assert!(space.free_bytes <= space.total_bytes && space.free_bytes > 0);
-    let second = reopening(&fjall);
+    let second = reopening(&engine);
     let third = reopening(&*second);
     // All openings share one lock, and the data is on disk.
-    drop((fjall, second));
+    drop((engine, second));
     assert!(matches!(open(dir.path()), Err(EngineError::Locked { .. })));
     drop(third);
     assert_eq!(rows(&open(dir.path()).unwrap(), 8).len(), 2);
@@ -421,13 +421,13 @@ fn every_engine_opens_again() {
 #[test]
 fn a_snapshot_ends_when_the_database_is_opened_again() {
     let dir = tempfile::tempdir().unwrap();
-    let fjall = open(dir.path()).unwrap();
-    fjall
+    let engine = open(dir.path()).unwrap();
+    engine
         .commit(&batch(0, &[(b"k", Some(row(1, 1)))], &[(1, 1)]))
         .unwrap();
-    let snapshot = fjall.snapshot(PartitionId(0)).unwrap();
+    let snapshot = engine.snapshot(PartitionId(0)).unwrap();
     assert!(snapshot.row(PartitionId(0), b"k").unwrap().is_some());
-    fjall.reopen().unwrap();
+    engine.reopen().unwrap();
     let read = snapshot.row(PartitionId(0), b"k");
     assert!(matches!(read, Err(EngineError::Closed)), "{read:?}");
 }
@@ -438,16 +438,16 @@ fn a_snapshot_ends_when_the_database_is_opened_again() {
 fn a_database_stays_open_until_the_disk_takes_writes() {
     let dir = tempfile::tempdir().unwrap();
     let (here, away) = (dir.path().join("here"), dir.path().join("away"));
-    let fjall = open(&here).unwrap();
-    fjall
+    let engine = open(&here).unwrap();
+    engine
         .commit(&batch(0, &[(b"k", Some(row(1, 1)))], &[(1, 1)]))
         .unwrap();
     std::fs::rename(&here, &away).unwrap();
-    let error = fjall.reopen().err().unwrap().to_string();
+    let error = engine.reopen().err().unwrap().to_string();
     assert!(error.contains(&here.display().to_string()), "{error}");
-    assert_eq!(rows(&fjall, 0).len(), 1);
+    assert_eq!(rows(&engine, 0).len(), 1);
     std::fs::rename(&away, &here).unwrap();
-    let again = fjall.reopen().unwrap();
+    let again = engine.reopen().unwrap();
     assert_eq!((rows(&*again.engine, 0).len(), again.lost), (1, 0));
 }
 
@@ -455,11 +455,11 @@ fn a_database_stays_open_until_the_disk_takes_writes() {
 #[test]
 fn what_the_journal_has_lost_is_counted_and_its_torn_end_cut() {
     let dir = tempfile::tempdir().unwrap();
-    let fjall = open(dir.path()).unwrap();
+    let engine = open(dir.path()).unwrap();
     let journal = dir.path().join("fjall/0.jnl");
     let mut ends = Vec::new();
     for n in 1..=3_u8 {
-        fjall
+        engine
             .commit(&batch(0, &[(&[n], Some(row(1, 1)))], &[(1, 1)]))
             .unwrap();
         ends.push(bytes_used(&journal));
@@ -469,7 +469,7 @@ fn what_the_journal_has_lost_is_counted_and_its_torn_end_cut() {
         .open(&journal)
         .unwrap();
     file.set_len(ends[1] + 20).unwrap();
-    let again = fjall.reopen().unwrap();
+    let again = engine.reopen().unwrap();
     assert_eq!((again.lost, rows(&*again.engine, 0).len()), (1, 2));
 }
 

@@ -28,14 +28,14 @@ fn item(versions: &[(u64, usize)]) -> Row {
 }
 
 /// Returns how many bytes the write has added to the journal.
-fn write(engine: &Fjall, row: Option<Row>) -> u64 {
+fn write(engine: &DiskEngine, row: Option<Row>) -> u64 {
     let before = engine.queue.written_bytes();
     engine.commit(&batch(0, &[(&name(), row)], &[])).unwrap();
     engine.fsync().unwrap();
     engine.queue.written_bytes() - before
 }
 
-fn count_records(engine: &Fjall) -> usize {
+fn count_records(engine: &DiskEngine) -> usize {
     let first = pieces_prefix(&PARTITION.0.to_be_bytes());
     let counted = engine.queue.held().with(|view| {
         let all = view.range(&view.keyspaces.rows, first.clone(), end_of(first));

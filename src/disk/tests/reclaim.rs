@@ -13,7 +13,7 @@ use crate::writes::queue::merging::READERS_WAIT_MAX;
 const MB: u64 = 1_000_000;
 
 /// Writes values that cannot be compressed, or deletes the keys.
-fn write(engine: &Fjall, keys: impl Iterator<Item = u64>, bytes: Option<usize>) {
+fn write(engine: &DiskEngine, keys: impl Iterator<Item = u64>, bytes: Option<usize>) {
     for n in keys {
         let row = bytes.map(|bytes| {
             let mut value = vec![0; bytes];
@@ -25,7 +25,7 @@ fn write(engine: &Fjall, keys: impl Iterator<Item = u64>, bytes: Option<usize>) 
     }
 }
 
-fn row_tables(engine: &Fjall) -> Arc<Tables> {
+fn row_tables(engine: &DiskEngine) -> Arc<Tables> {
     let held = engine.queue.held();
     held.with(|view| Ok(view.keyspaces.rows.tables())).unwrap()
 }
@@ -40,12 +40,12 @@ fn bytes_under(path: &Path) -> u64 {
     }
 }
 
-fn reclaim(engine: &Fjall, how: Reclaim) {
+fn reclaim(engine: &DiskEngine, how: Reclaim) {
     engine.reclaim(how).unwrap();
     engine.queue.await_rest();
 }
 
-fn routine(engine: &Fjall, data_bytes: u64) {
+fn routine(engine: &DiskEngine, data_bytes: u64) {
     reclaim(engine, Reclaim::Routine { data_bytes });
 }
 

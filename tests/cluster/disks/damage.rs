@@ -19,7 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::{KeyPlacement, Keyspace};
-use netdb_disk::{Fjall, Repair};
+use netdb_disk::{DiskEngine, Repair};
 use netdb_resp::Value;
 use netdb_store::engine::{Engine, EngineError};
 use netdb_store::{MemoryBudget, Options, Partition, StoreError};
@@ -179,8 +179,8 @@ fn prepare() -> (Cluster, Truth) {
 /// The content of the `REPLICAS` file when there are no replicas.
 fn replicas_of_nobody() -> Vec<u8> {
     let directory = tempfile::tempdir().unwrap();
-    let fjall = Fjall::open(directory.path(), MemoryBudget::new(0)).unwrap();
-    fjall.fsync().unwrap();
+    let disk = DiskEngine::open(directory.path(), MemoryBudget::new(0)).unwrap();
+    disk.fsync().unwrap();
     fs::read(directory.path().join("REPLICAS")).unwrap()
 }
 
@@ -264,7 +264,7 @@ fn offline_case(store: &Path, truth: &Truth, rng: &mut SmallRng, story: &str) ->
     };
     let memory = MemoryBudget::new(0);
     let opened = once_unlocked(|| netdb_disk::open_or_repair(store, memory, KEYSPACE, &how));
-    let (fjall, repaired) = match opened {
+    let (disk, repaired) = match opened {
         Ok(opened) => opened,
         Err(refused) => {
             println!("{story}: {refused}");
@@ -272,9 +272,9 @@ fn offline_case(store: &Path, truth: &Truth, rng: &mut SmallRng, story: &str) ->
             return Outcome::Refused;
         }
     };
-    let fjall = Arc::new(fjall);
-    let unread = check_reads(&fjall, truth, rng.next_u64(), story);
-    drop(fjall);
+    let disk = Arc::new(disk);
+    let unread = check_reads(&disk, truth, rng.next_u64(), story);
+    drop(disk);
     match (repaired, unread) {
         (Some(repaired), 0) => {
             let aside = repaired.set_aside.expect("something was done");
@@ -287,9 +287,9 @@ fn offline_case(store: &Path, truth: &Truth, rng: &mut SmallRng, story: &str) ->
             let repaired = once_unlocked(|| netdb_disk::repair(store, &how, &mut |_, _, _| {}));
             let repaired = repaired.unwrap_or_else(|error| panic!("{story}: {error}"));
             assert!(repaired.set_aside.is_some(), "{story}: it reads errors");
-            let fjall = Arc::new(once_unlocked(|| Fjall::open(store, memory)).unwrap());
+            let disk = Arc::new(once_unlocked(|| DiskEngine::open(store, memory)).unwrap());
             assert_eq!(
-                check_reads(&fjall, truth, rng.next_u64(), story),
+                check_reads(&disk, truth, rng.next_u64(), story),
                 0,
                 "{story}"
             );
@@ -311,7 +311,7 @@ fn says_what_to_do(words: &str) -> bool {
 
 /// Reads every key: the value must be correct, or the read must fail. Returns the number of reads
 /// that failed for a reason other than waiting for another replica.
-fn check_reads(fjall: &Arc<Fjall>, truth: &Truth, incarnation: u64, story: &str) -> usize {
+fn check_reads(disk: &Arc<DiskEngine>, truth: &Truth, incarnation: u64, story: &str) -> usize {
     let options = Options {
         keyspace: KEYSPACE,
         ..Options::default()
@@ -321,7 +321,7 @@ fn check_reads(fjall: &Arc<Fjall>, truth: &Truth, incarnation: u64, story: &str)
             node: NodeId(9),
             incarnation,
         };
-        let shared: Arc<dyn Engine> = fjall.clone();
+        let shared: Arc<dyn Engine> = disk.clone();
         Partition::open(id, actor, shared, options)
             .unwrap_or_else(|error| panic!("{story}: {error}"))
     });

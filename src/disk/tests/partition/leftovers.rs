@@ -15,7 +15,7 @@ use netdb_store::engine::{EngineError, Loaded};
 use netdb_store::{MemoryBudget, Totals};
 
 use super::*;
-use crate::Fjall;
+use crate::DiskEngine;
 
 /// An engine that can restart its process or lose power.
 trait Disk {
@@ -42,13 +42,13 @@ impl Disk for InMemory {
 
 /// Losing the last writes is simulated by restoring a copy of the directory from the last sync.
 struct OnDisk {
-    open: Option<Arc<Fjall>>,
+    open: Option<Arc<DiskEngine>>,
     dir: tempfile::TempDir,
     saved: tempfile::TempDir,
 }
 
-fn open_disk(dir: &Path) -> Result<Fjall, EngineError> {
-    Fjall::open(dir, MemoryBudget::default())
+fn open_disk(dir: &Path) -> Result<DiskEngine, EngineError> {
+    DiskEngine::open(dir, MemoryBudget::default())
 }
 
 impl OnDisk {

@@ -7,7 +7,7 @@ use netdb_core::clock::Entry;
 use netdb_store::MemoryBudget;
 
 use super::*;
-use crate::Fjall;
+use crate::DiskEngine;
 
 /// Keeps no row in memory, and the smallest possible write buffers.
 const NOTHING: MemoryBudget = MemoryBudget::new(0);
@@ -16,8 +16,8 @@ const NOTHING: MemoryBudget = MemoryBudget::new(0);
 const ROWS: u32 = 4_000;
 const VALUE_BYTES: usize = 1_000;
 
-fn open_at(dir: &Path, opening: u64) -> (Arc<Fjall>, Partition) {
-    let engine = Arc::new(Fjall::open(dir, NOTHING).unwrap());
+fn open_at(dir: &Path, opening: u64) -> (Arc<DiskEngine>, Partition) {
+    let engine = Arc::new(DiskEngine::open(dir, NOTHING).unwrap());
     let actor = ActorId {
         node: NodeId(1),
         incarnation: opening,
@@ -188,7 +188,7 @@ fn files(dir: &Path) -> Vec<PathBuf> {
 #[test]
 fn what_many_starts_have_left_is_packed() {
     let dir = tempfile::tempdir().unwrap();
-    let load = |engine: &Fjall| engine.reader().load(PartitionId(0)).unwrap();
+    let load = |engine: &DiskEngine| engine.reader().load(PartitionId(0)).unwrap();
     let (engine, _) = open_at(dir.path(), 0);
     let start = |opening: u32| {
         let actor = ActorId {

@@ -76,7 +76,7 @@ fn a_queue_journals_no_whole_blocks() {
 #[test]
 fn an_index_entry_that_came_and_went_leaves_no_tombstone() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = Arc::new(crate::Fjall::open(dir.path(), MemoryBudget::new(1 << 30)).unwrap());
+    let engine = Arc::new(crate::DiskEngine::open(dir.path(), MemoryBudget::new(1 << 30)).unwrap());
     let actor = ActorId {
         node: NodeId(1),
         incarnation: 1,

@@ -9,7 +9,7 @@ use netdb_store::MemoryBudget;
 use netdb_store::engine::EngineError;
 
 use super::*;
-use crate::{Examined, Fjall, Repair, Repaired, examine, open_or_repair, repair};
+use crate::{DiskEngine, Examined, Repair, Repaired, examine, open_or_repair, repair};
 
 const KEYSPACE: Keyspace = Keyspace::by_hash(4, 0);
 
@@ -35,7 +35,7 @@ fn of_keyspace() -> Options {
     }
 }
 
-fn opened(engine: &Arc<Fjall>, id: u16, incarnation: u64) -> Result<Partition, StoreError> {
+fn opened(engine: &Arc<DiskEngine>, id: u16, incarnation: u64) -> Result<Partition, StoreError> {
     let actor = ActorId {
         node: NodeId(1),
         incarnation,
@@ -43,8 +43,8 @@ fn opened(engine: &Arc<Fjall>, id: u16, incarnation: u64) -> Result<Partition, S
     Partition::open(PartitionId(id), actor, engine.clone(), of_keyspace())
 }
 
-fn open_dir(dir: &Path) -> Result<Arc<Fjall>, EngineError> {
-    Fjall::open(dir, MemoryBudget::default()).map(Arc::new)
+fn open_dir(dir: &Path) -> Result<Arc<DiskEngine>, EngineError> {
+    DiskEngine::open(dir, MemoryBudget::default()).map(Arc::new)
 }
 
 /// The keys of a partition.

@@ -11,7 +11,7 @@ use netdb_store::MemoryBudget;
 use netdb_store::engine::{Engine, Piece};
 
 use super::*;
-use crate::Fjall;
+use crate::DiskEngine;
 use crate::journal::items::DiskRecord;
 use crate::journal::recovery::last_nonzero;
 use crate::journal::{journal, journals, next_journal};
@@ -70,20 +70,20 @@ impl WriteQueue {
     }
 }
 
-fn put(engine: &Fjall, key: &[u8], n: u64) -> Result<(), EngineError> {
+fn put(engine: &DiskEngine, key: &[u8], n: u64) -> Result<(), EngineError> {
     engine.commit(&batch(0, &[(key, Some(row(n, 1)))], &[(1, n)]))
 }
 
-fn remove(engine: &Fjall, key: &[u8]) {
+fn remove(engine: &DiskEngine, key: &[u8]) {
     engine.commit(&batch(0, &[(key, None)], &[])).unwrap();
 }
 
-fn row_tables(engine: &Fjall) -> Arc<Tables> {
+fn row_tables(engine: &DiskEngine) -> Arc<Tables> {
     let held = &engine.queue.held;
     held.with(|view| Ok(view.keyspaces.rows.tables())).unwrap()
 }
 
-fn merge_rows(engine: &Fjall) {
+fn merge_rows(engine: &DiskEngine) {
     let merge = TableMerge::whole(&row_tables(engine), &Garbage::default());
     let held = &engine.queue.held;
     held.with(|view| merge.run(&view.keyspaces.rows)).unwrap();
@@ -219,7 +219,7 @@ fn the_next_journal_counts_only_after_the_whole_journal_before_it() {
 #[test]
 fn journals_stay_short_and_every_batch_is_kept() {
     let dir = tempfile::tempdir().unwrap();
-    let engine = Fjall::open(dir.path(), MemoryBudget::new(0)).unwrap();
+    let engine = DiskEngine::open(dir.path(), MemoryBudget::new(0)).unwrap();
     let length = engine.queue.buffer_bytes as usize / 50;
     let write = |partition: u16| {
         for n in 1..=200 {
@@ -341,7 +341,7 @@ fn a_full_queue_holds_nobody_for_ever() {
 fn staged_batches_reach_the_system_with_whatever_comes_next() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path()).unwrap();
-    let ways: [fn(&Fjall); 4] = [
+    let ways: [fn(&DiskEngine); 4] = [
         |engine| engine.flush().unwrap(),
         |engine| engine.fsync().unwrap(),
         |engine| remove(engine, b"other"),

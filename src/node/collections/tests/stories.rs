@@ -1,7 +1,7 @@
 //! Claims, expiry, concurrent writes, long steps and damage, one case at a time.
 
 use netdb_core::object::{Expiry, Namespace, end_row};
-use netdb_disk::{Fjall, Repair, repair};
+use netdb_disk::{DiskEngine, Repair, repair};
 use netdb_store::engine::Batch;
 use netdb_store::{Index, IndexChange, MemoryBudget, Refusal};
 
@@ -237,7 +237,7 @@ fn a_peers_score_must_be_a_number() {
 fn an_outdated_block_is_found_and_repair_builds_the_order_again() {
     let dir = tempfile::tempdir().unwrap();
     let open = |node| {
-        let engine = Fjall::open(dir.path(), MemoryBudget::default()).unwrap();
+        let engine = DiskEngine::open(dir.path(), MemoryBudget::default()).unwrap();
         engine.place_by(options().keyspace).unwrap();
         Holder::on(Arc::new(engine), SortedSet, node)
     };
