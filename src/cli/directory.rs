@@ -101,10 +101,9 @@ fn say_done(dir: &Path, aside: &SetAside) -> Result {
 
 /// The storage engine's directory: a subdirectory of `dir`, or `dir` itself.
 fn store_of(dir: &Path) -> Result<PathBuf> {
-    let is_store = |dir: &PathBuf| dir.join("FORMAT").exists() || dir.join("fjall").exists();
     [dir.join(STORE), dir.to_owned()]
         .into_iter()
-        .find(is_store)
+        .find(|dir| netdb_disk::is_store(dir))
         .ok_or_else(|| {
             usage!(
                 "{} is not a data directory; give the directory that --data of a node names",

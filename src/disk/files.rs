@@ -13,6 +13,10 @@ use netdb_store::engine::{EngineError, NOTE_BYTES_MAX};
 
 use super::records::{open_record, seal_record};
 
+/// The folder with the journals and tables. It has the name of the library that wrote it up to
+/// directory format 17.
+pub(crate) const DATABASE: &str = "fjall";
+
 /// The text before the number in `FORMAT`. A line end follows the number.
 const FORMAT_BEGIN: &str = "netdb data ";
 
@@ -103,7 +107,7 @@ pub(super) fn check_named_format(dir: &Path) -> Result<(), EngineError> {
 pub(super) fn raise_format(dir: &Path) -> Result<(), EngineError> {
     match check_format(dir) {
         // Without a database the directory is new, or its creation was interrupted.
-        Err(error) if error.is_damage() && !dir.join("fjall").exists() => {}
+        Err(error) if error.is_damage() && !dir.join(DATABASE).exists() => {}
         checked => checked?,
     }
     if read_format(dir)?.is_some_and(has_slots) {

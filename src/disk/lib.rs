@@ -61,15 +61,15 @@ use parking_lot::Mutex;
 
 pub use self::failure::{is_out_of_descriptors, is_shortage};
 use self::files::{
-    DirectoryLock, check_named_format, check_synced, io, lock, raise_format, read_keyspace,
-    read_note, read_replicated, write_keyspace, write_note, write_replicated,
+    DATABASE, DirectoryLock, check_named_format, check_synced, io, lock, raise_format,
+    read_keyspace, read_note, read_replicated, write_keyspace, write_note, write_replicated,
 };
 pub use self::journal::recovery::Mended;
 use self::leftovers::LastLook;
 use self::opening::{check_gapless, open_database, replicated};
 use self::reader::OpenView;
 pub use self::repair::examine::{Bad, DirectoryTotals, Examined, examine};
-pub use self::repair::offline::{Overview, other_replicas, overview, process_of};
+pub use self::repair::offline::{Overview, is_store, other_replicas, overview, process_of};
 pub use self::repair::quarantine::quarantine_of;
 pub use self::repair::salvage::Salvaged;
 pub use self::repair::{Repair, Repaired, SetAside, open_or_repair, repair};
@@ -144,7 +144,7 @@ impl DiskEngine {
         check_named_format(dir)?;
         repair::quarantine::finish(dir)?;
         raise_format(dir)?;
-        let path = dir.join("fjall");
+        let path = dir.join(DATABASE);
         let mut opened = open_database(&path, memory)?;
         opened.view.dir = Some(dir.into());
         let (synced, confirmed) = Synced::open(dir)?;

@@ -85,13 +85,14 @@ fn last_batch(view: &DatabaseView) -> Result<u64, EngineError> {
 mod tests {
     use netdb_store::engine::Engine;
 
+    use crate::files::DATABASE;
     use crate::tests::{batch, bytes_used, eventually, open, row, rows};
     use crate::{DiskEngine, journal};
 
     use super::*;
 
     fn journal_of(dir: &Path) -> (u64, u64) {
-        let journals = journal::journals(&dir.join("fjall"));
+        let journals = journal::journals(&dir.join(DATABASE));
         let (number, path) = journals.unwrap().pop_last().unwrap();
         (number, bytes_used(&path))
     }
@@ -119,7 +120,7 @@ mod tests {
         assert!(last > first.0, "no journal was begun");
         let engine = open(dir.path()).unwrap();
         assert_eq!(rows(&engine, 0).len(), 1);
-        let closed = journal::journal(&dir.path().join("fjall"), last - 1);
+        let closed = journal::journal(&dir.path().join(DATABASE), last - 1);
         eventually("a closed journal goes", || !closed.exists());
     }
 }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 use netdb_store::engine::{EngineError, Reopened};
 
 use super::DiskEngine;
-use super::files::io;
+use super::files::{DATABASE, io};
 use super::journal::recovery::write_again;
 
 /// Bytes of the file that tests whether the disk takes writes: more than one block of any disk.
@@ -25,7 +25,7 @@ impl DiskEngine {
     pub(super) fn open_again(&self) -> Result<Reopened, EngineError> {
         self.probe()?;
         self.close();
-        let path = self.dir.join("fjall");
+        let path = self.dir.join(DATABASE);
         write_again(&path).map_err(io("cannot write the journals again in", &path))?;
         let again = Self::open_locked(&self.dir, self.memory, self.lock.clone())?;
         let lost = self.queue.number().saturating_sub(again.queue.number());

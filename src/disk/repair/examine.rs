@@ -10,7 +10,7 @@ use netdb_store::{LogStore, StoreError, Totals, verify};
 use super::scratch_copy::ScratchCopy;
 use crate::failure::guarded;
 use crate::files::{
-    check_format, check_synced, lock_to_read, read_keyspace, read_replicated, read_synced,
+    DATABASE, check_format, check_synced, lock_to_read, read_keyspace, read_replicated, read_synced,
 };
 use crate::opening::check_gapless;
 
@@ -137,7 +137,7 @@ pub(super) fn look(
     let unknown = || EngineError::UnknownKeyspace(dir.display().to_string());
     let keyspace = keyspace.ok_or_else(unknown)?;
     let synced = read_synced(dir)?;
-    let path = dir.join("fjall");
+    let path = dir.join(DATABASE);
     let opened = guarded(|| {
         if path.exists() {
             ScratchCopy::open(&path, scratch)

@@ -12,7 +12,7 @@ use netdb_store::engine::EngineError;
 use super::quarantine::SCRATCH_COPY;
 use super::scratch_copy::ScratchCopy;
 use crate::failure::guarded;
-use crate::files::{has_slots, lock_to_read, read_format, read_keyspace, read_note};
+use crate::files::{DATABASE, has_slots, lock_to_read, read_format, read_keyspace, read_note};
 use crate::places::{Mark, mark_of};
 
 /// The small files beside the database, as far as they can be read.
@@ -26,12 +26,17 @@ pub struct Overview {
     pub note: Option<Bytes>,
 }
 
+/// Whether `dir` has a format or a database.
+pub fn is_store(dir: &Path) -> bool {
+    dir.join("FORMAT").exists() || dir.join(DATABASE).exists()
+}
+
 /// Reads the small files in `dir`; `None` if it has neither a format nor a database.
 ///
 /// # Errors
 /// The directory cannot be read.
 pub fn overview(dir: &Path) -> Result<Option<Overview>, EngineError> {
-    if !dir.join("FORMAT").exists() && !dir.join("fjall").exists() {
+    if !is_store(dir) {
         return Ok(None);
     }
     Ok(Some(Overview {
@@ -63,7 +68,7 @@ pub fn process_of(dir: &Path) -> Result<Option<String>, EngineError> {
 pub fn other_replicas(dir: &Path) -> Result<BTreeSet<NodeId>, EngineError> {
     let _lock = lock_to_read(dir)?;
     guarded(|| {
-        let scratch_copy = ScratchCopy::open(&dir.join("fjall"), &dir.join(SCRATCH_COPY))?;
+        let scratch_copy = ScratchCopy::open(&dir.join(DATABASE), &dir.join(SCRATCH_COPY))?;
         let mut replicas = BTreeSet::new();
         for (place, _) in scratch_copy.into_marks()? {
             if let Mark::Peer(node) = mark_of(&place)? {

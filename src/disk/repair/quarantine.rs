@@ -6,8 +6,7 @@ use std::path::{Path, PathBuf};
 
 use netdb_store::engine::EngineError;
 
-use crate::files;
-use crate::files::fsync_dir;
+use crate::files::{self, DATABASE, fsync_dir};
 
 /// A new database that is being built.
 pub(super) const BUILDING: &str = "rebuilding";
@@ -22,7 +21,7 @@ pub(super) const SCRATCH_COPY: &str = "specimen";
 const ASIDE: &str = "ASIDE";
 
 /// The files that a repair replaces. `ROSTER` stays, because it is no part of the database.
-const FILES: [&str; 5] = ["fjall", "FORMAT", "SYNCED", "KEYSPACE", "REPLICAS"];
+const FILES: [&str; 5] = [DATABASE, "FORMAT", "SYNCED", "KEYSPACE", "REPLICAS"];
 
 /// Completes a committed repair, or removes what an uncommitted one has left.
 pub(crate) fn finish(dir: &Path) -> Result<(), EngineError> {

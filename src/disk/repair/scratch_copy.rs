@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use netdb_store::MemoryBudget;
 use netdb_store::engine::EngineError;
 
-use crate::files;
+use crate::files::{self, DATABASE};
 use crate::journal::recovery::last_nonzero;
 use crate::opening::{MarkRecords, open_database};
 use crate::reader::OpenView;
@@ -37,7 +37,7 @@ impl ScratchCopy {
     pub(super) fn open(path: &Path, scratch: &Path) -> Result<Self, EngineError> {
         let cannot = files::io("cannot copy the database for reading to", scratch);
         let scratch = Scratch::of(path, scratch).map_err(cannot)?;
-        let copy = scratch.0.join("fjall");
+        let copy = scratch.0.join(DATABASE);
         let opened = open_database(&copy, MemoryBudget::new(0))?;
         Ok(Self {
             batch: opened.batch,
@@ -83,7 +83,7 @@ impl Scratch {
         }
         fs::create_dir_all(scratch)?;
         let own = Self(scratch.to_owned());
-        copy(&path, &scratch.join("fjall"), false)?;
+        copy(&path, &scratch.join(DATABASE), false)?;
         Ok(own)
     }
 }
