@@ -236,21 +236,17 @@ impl<'a> Executor<'a> {
         key: Bytes,
         context: Option<&VersionVector>,
     ) -> Outcome {
-        // Claimed elements are deleted too, but for clients they were gone already.
-        let was_gone = self
-            .copy()
-            .keys()
-            .is_all_claimed(&key, task.call.now().wall_ms)?;
+        let (keys, wall_ms) = (self.copy().keys(), task.call.now().wall_ms);
+        // Claimed and expired elements are deleted too, but for clients they were gone already.
+        let was_gone = keys.has_only_hidden_elements(&key, wall_ms)?;
+        // The expiry goes with the elements, so the referee must remove what was written just before it.
+        let has_expired = was_gone && !keys.is_all_claimed(&key, wall_ms)?;
         // A decision may be creating the missing key from another key of the bundle (R87).
         let deletes_missing = task.call.bundle().is_some_and(|bundle| bundle.deletes_any)
             && task.group().size() > 1
-            && self
-                .copy()
-                .rows()
-                .versions(&borrowed_value_row(&key))?
-                .is_empty()
-            && !self.copy().keys().has_rows_of_elements(&key)?;
-        task.is_deletion = deletes_missing;
+            && keys.rows().versions(&borrowed_value_row(&key))?.is_empty()
+            && !keys.has_rows_of_elements(&key)?;
+        task.is_deletion = deletes_missing || has_expired;
         let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone && !deletes_missing));
         let known = KnownRow {
             deletes_missing,

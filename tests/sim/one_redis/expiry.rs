@@ -8,8 +8,8 @@ use netdb_node::replication::ConsistencyLevel::{LocalQuorum, One, Quorum};
 use netdb_node::replication::{Change, ExpiryCondition, Reply, Request};
 use netdb_store::InjectedFault;
 
-use crate::canaries::{FAILOVER_MS, Played, notices, quiet, with};
-use crate::clients::pool::Command::{self, Add, Expire, Incr, Push};
+use crate::canaries::{FAILOVER_MS, Played, notices, play, quiet, with};
+use crate::clients::pool::Command::{self, Add, Del, Expire, Incr, Push};
 use crate::plan::Fault;
 use crate::regions::regions;
 use crate::world::World;
@@ -86,6 +86,37 @@ fn writes_on_two_sides_of_an_expiry_must_not_count_each_other() {
             },
         );
     }
+}
+
+/// The rows of the key are still there, because the sweep comes a second later.
+#[test]
+fn a_deletion_does_not_count_an_expired_collection() {
+    for (write, asked) in [(Add, 0), (Add, 1), (Push, 2)] {
+        let played = play("expired", quiet(), |world| {
+            let node = world.warm_up()?[asked];
+            world.near_expiry(node, write, 0)?;
+            let (reply, _) = world.request(node, Del.request(KEY), Quorum)?;
+            world.demand("an_expired_key_is_missing", reply == Reply::Deleted(None))
+        });
+        played.expect("it holds");
+    }
+}
+
+/// The deletion removes the key's expiry, so the item that it has not seen would stay for ever.
+#[test]
+fn a_deletion_after_the_expiry_leaves_nothing_of_a_push_before_it() {
+    let played = play("expired-beside", quiet(), |world| {
+        let [_, early, late] = world.warm_up()?;
+        world.near_expiry(early, Push, 20)?;
+        world.net.late_pushes_to = Some((late, Duration::from_millis(80)));
+        let pushed = world.send_request(early, Push.request(KEY), Quorum);
+        world.pass(40)?;
+        world.request(late, Del.request(KEY), Quorum)?;
+        world.await_reply(pushed)?;
+        let (held, _) = world.request(late, Request::Describe { key: KEY }, Quorum)?;
+        world.demand("a_deleted_key_is_gone", held == Reply::Held(None))
+    });
+    played.expect("it holds");
 }
 
 const RENEWED: &str = "a_renewed_key_keeps_its_data";

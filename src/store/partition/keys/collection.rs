@@ -57,6 +57,16 @@ impl Keys<'_> {
         Ok(kind.map(VisibleKey::Elements))
     }
 
+    /// Whether `key` shows nothing, although it has rows of elements: they have expired, or are claimed.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`].
+    pub fn has_only_hidden_elements(&self, key: &Bytes, wall_ms: u64) -> Result<bool, StoreError> {
+        Ok(self.has_collections()
+            && self.has_rows_of_elements(key)?
+            && self.shown(key, wall_ms)?.is_none())
+    }
+
     /// The visible value of `key` at `wall_ms`, if it has one.
     ///
     /// # Errors

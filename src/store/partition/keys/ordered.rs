@@ -256,9 +256,7 @@ impl<'a> Keys<'a> {
     /// # Errors
     /// [`StoreError::Unreadable`].
     pub fn is_all_claimed(&self, key: &Bytes, wall_ms: u64) -> Result<bool, StoreError> {
-        Ok(self.may_have_all_claimed()?
-            && self.has_rows_of_elements(key)?
-            && self.shown(key, wall_ms)?.is_none())
+        Ok(self.may_have_all_claimed()? && self.has_only_hidden_elements(key, wall_ms)?)
     }
 
     /// At most `count` open claims that were written before a time, the oldest first, each with the
