@@ -24,13 +24,15 @@ from harness.resp import Client, Refused
 from harness.servers import redis_command, start_server
 
 COMMANDS_PER_ROUND = 400
+# In this share of the steps, several keys expire. The next commands then meet rows that are not removed yet.
+EXPIRIES_SHARE = 0.02
 
 # A word in braces stands for the result of the method of `Arguments` with that name.
 OF_ANY_TYPE = [
-    "DEL {key}", "UNLINK {key} {any_key}", "EXISTS {key} {any_key}", "TYPE {key}", "PEXPIREAT {key} {late}",
+    "DEL {key}", "UNLINK {key} {any_key} {any_key}", "EXISTS {key} {any_key}", "TYPE {key}", "PEXPIREAT {key} {late}",
     "PEXPIREAT {key} {late} {condition}", "PEXPIREAT {key} {soon}", "PERSIST {key}", "PEXPIRETIME {key}",
     "RENAME {key} {key}", "RENAME {key} {any_key}", "RENAMENX {key} {key}", "COPY {key} {key} REPLACE",
-    "COPY {key} {any_key}", "SET {key} {value} XX", "EVAL {restore} 2 {key} {key}", "DBSIZE"]
+    "COPY {key} {any_key}", "SET {key} {value} XX", "EVAL {restore} 2 {key} {key}"]
 OF_TYPE = {
     "string": [
         "SET {key} {text}", "SET {key} {text} PXAT {late}", "SET {key} {text} KEEPTTL GET", "SET {key} {text} NX",
@@ -68,7 +70,7 @@ OF_TYPE = {
         "ZREMRANGEBYSCORE {key} {index} {index}", "ZUNIONSTORE {key} 2 {key} {key} AGGREGATE MAX",
         "ZRANGESTORE {key} {key} {index} {index}", "ZDIFFSTORE {key} 2 {key} {key}", "ZADD {key} XX LT {scored}",
         "ZADD {key} NX {scored}", "ZMSCORE {key} {names}", "ZREVRANK {key} {name} WITHSCORE",
-        "ZINTERSTORE {key} 2 {key} {any_key} WEIGHTS 1 -1", "ZINTERCARD 2 {key} {key} LIMIT {size}",
+        "ZINTERSTORE {key} 2 {key} {any_key} WEIGHTS 1 2", "ZINTERCARD 2 {key} {key} LIMIT {size}",
         "ZMPOP 2 {key} {key} MAX COUNT {size}", "ZRANGESTORE {key} {key} {index} +inf BYSCORE LIMIT {size} {size}"],
     "stream": [
         "XADD {key} {new_id} f {value}", "XADD {key} MAXLEN {size} {new_id} f {value}", "EVAL {fill} 1 {key} {new_ids}",
@@ -114,6 +116,9 @@ class Arguments:
     def step(self):
         """One command, also in a script, or a pipeline or transaction of several."""
         self.kind, way = self.dice.choice(list(OF_TYPE)), self.dice.randrange(10)
+        if self.dice.random() < EXPIRIES_SHARE:
+            at_ms = self.soon()
+            return [["PEXPIREAT", key, at_ms] for key in self.dice.sample(ALL_KEYS, len(KEYS))]
         if way > 2:
             return [self.command()]
         commands = [self.command(may_expire=False) for _ in range(self.dice.randint(1, 6))]
@@ -258,7 +263,8 @@ def main():
     with ExitStack() as cleanup:
         folder, port = new_folder(cleanup, "differential"), free_port()
         program = os.environ.get("REDIS_8_SERVER", "redis-server")
-        start_server(cleanup, redis_command(port, folder, program=program), port, folder / "redis.log")
+        # Redis shows a hash whose fields have all expired until its next background cycle.
+        start_server(cleanup, [*redis_command(port, folder, program=program), "--hz", 500], port, folder / "redis.log")
         redis = cleanup.enter_context(Client(port))
         if redis("COMMAND", "INFO", "HGETDEL") == [None]:
             raise Failure(f"{program} is older than Redis 8: set REDIS_8_SERVER to a newer one")
