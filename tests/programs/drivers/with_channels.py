@@ -8,7 +8,8 @@ import asyncio
 import driver
 from channels_redis.core import RedisChannelLayer
 
-layer = RedisChannelLayer(hosts=[driver.URL], expiry=3600)
+# The default timeout of redis-py is no longer than the layer's wait for a message.
+layer = RedisChannelLayer(hosts=[{"address": driver.URL, "socket_timeout": None}], expiry=3600)
 loop = asyncio.new_event_loop()
 
 

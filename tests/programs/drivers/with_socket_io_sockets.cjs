@@ -10,11 +10,14 @@ const { main, redis } = require('./driver.cjs')
 
 const connect = () => new Redis(redis).on('error', console.error)
 const http = createServer()
-const io = new Server(http, { adapter: createAdapter(connect(), connect()) })
+const subscriber = connect()
+const io = new Server(http, { adapter: createAdapter(connect(), subscriber) })
+// The adapter does not wait for its subscriptions, and would miss the answers to an earlier request.
+const subscribed = subscriber.ping()
 
 const come = () => visit(`ws://127.0.0.1:${http.address().port}`, { transports: ['websocket'] })
 
 main(
-    async (expected) => (await io.fetchSockets()).length === expected,
+    async (expected) => (await subscribed.then(() => io.fetchSockets())).length === expected,
     () => http.listen(0, '127.0.0.1', come),
 )
