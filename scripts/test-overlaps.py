@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Two commands that reach two nodes at the same moment must end as one of their two orders.
 
-For each type it takes every pair of the commands below, on a key that exists and on one that does not.
+For each type it takes every pair of the commands below, on a key that exists, on one that does not, and on
+one that has just expired.
 It runs both orders through one connection, and then sends the pair to two nodes at once, many times.
 The two replies and the data on all nodes must be those of one order.
 Changes of expiry also meet each command on a key that expires already.
@@ -83,6 +84,9 @@ COUNTED = [
     ("HSETNX K V 1", "HDEL K V", "HLEN K"), ("SETNX K V", "DEL K", "EXISTS K"), ("SADD K a", "DEL K", "EXISTS K"),
 ]
 
+# The rows of an expired key stay for a second or more.
+EXPIRE_NOW = "; PEXPIRE K 1"
+
 TAGS = count()
 
 
@@ -114,6 +118,8 @@ def data(client, tags):
 def prepared(client, before, number):
     tags = [next(TAGS) for _ in range(number)]
     client.all(words(command, tag) for tag in tags for command in before.split(";"))
+    if before.endswith(EXPIRE_NOW):
+        wait_until(partial(is_absent, client, words("K", tags[-1])[0]), "the key does not expire", poll=0.001)
     return tags
 
 
@@ -186,13 +192,13 @@ def check_other_types(client, names, run):
 def check_pairs(client, types, what, pairs, run):
     wrong = total = 0
     for existing, commands in types:
-        for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K")):
+        for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K", existing + EXPIRE_NOW)):
             right = orders(client, before, pair)
             for end, times in Counter(run(before, pair)).items():
                 total += times
                 if end not in right:
                     wrong += times
-                    print(f"{times} times: {before:.40}; {' | '.join(pair)}: {end!s:.200}", flush=True)
+                    print(f"{times} times: {before:.40}{EXPIRE_NOW * before.endswith(EXPIRE_NOW)}; {' | '.join(pair)}: {end!s:.200}", flush=True)
     print(f"{wrong} of {total} {what} fit no order")
     return wrong
 

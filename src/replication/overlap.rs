@@ -208,9 +208,14 @@ impl Overlap {
         self.note_generation(copy);
     }
 
+    /// Whether the write only repeats what it has found, with a new expiry time.
+    pub fn is_rewrite(&self) -> bool {
+        self.review == Review::Rewrite
+    }
+
     /// Whether the write gives a collection an expiry time.
     pub fn sets_expiry(&self) -> bool {
-        self.review == Review::Rewrite && sets_expiry(&self.push)
+        self.is_rewrite() && sets_expiry(&self.push)
     }
 
     /// Whether the writer waits for the length of a list.
@@ -237,7 +242,7 @@ impl Overlap {
     /// The state of the row after the write; none if the write leaves the row as it was. A rewrite does,
     /// unless the referee has found the row empty.
     pub fn leaves(&self) -> Option<RowState> {
-        if self.review == Review::Rewrite {
+        if self.is_rewrite() {
             return (self.was_there == Some(false) && !self.sets_expiry())
                 .then_some(RowState::Empty);
         }
@@ -306,7 +311,7 @@ impl Overlap {
     /// that decision. The new value must then stay, or the row would be left without any.
     fn keep_last_value(&mut self, copy: &Partition) -> Result<(), StoreError> {
         let own = self.push.dot;
-        let is_new_value = self.review != Review::Rewrite
+        let is_new_value = !self.is_rewrite()
             && (self.push.versions.get(own)).is_some_and(|version| version.part.is_none());
         if is_new_value
             && self.losers.contains(own)
@@ -409,10 +414,7 @@ impl Overlap {
         if versions.claims().next().is_some() || is_in_stream {
             return;
         }
-        let (is_rewrite, is_value) = (
-            self.review == Review::Rewrite,
-            Name::of(&push.key) == Name::Value,
-        );
+        let (is_rewrite, is_value) = (self.is_rewrite(), Name::of(&push.key) == Name::Value);
         if is_rewrite && self.was_there == Some(false) {
             self.losers.add(push.dot);
         }

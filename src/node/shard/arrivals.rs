@@ -68,9 +68,11 @@ impl Arrivals {
         }
         overlap.note_generation(copy);
         // The row may have versions that an earlier push of the batch removes. That is harmless
-        // only for a push that removes all.
+        // only for a push that removes all, and for a rewrite of a deleted value. That rewrite must
+        // lose, although it has replaced the rewrite that has lost before it.
+        let rewrites_deleted = overlap.is_rewrite() && matches!(before, Some(RowState::Empty));
         if let PushArrival::Overlapping(row) = arrival
-            && (before.is_none() || deletes)
+            && (before.is_none() || deletes || rewrites_deleted)
         {
             overlap.meet(view, &row.versions, wall_ms);
         }

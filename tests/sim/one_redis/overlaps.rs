@@ -184,14 +184,7 @@ fn expire_beside(write: Command) {
         regions(VoterRegions::Home, 80),
     );
     notices(INVARIANT, profiles, |world| {
-        world.add_pool_client(1, false, 0);
-        world.pass(2_000)?;
-        let mut near = world.plan.profile.nodes_in(1);
-        let (data, key) = (world.data(near[0]), world.pool_key(0));
-        let referee = data.view().referee(data.keyspace().partition_of(&key));
-        let referee = world.index_of(referee.expect("an owner"));
-        near.retain(|node| *node != referee);
-        world.net.late_pushes_to = Some((referee, Duration::from_millis(8)));
+        let (referee, near) = delay_pushes_to_far_referee(world)?;
         for value in 0..5 {
             world.command(referee, Set(value))?;
             world.command(near[0], Get)?;
@@ -204,6 +197,36 @@ fn expire_beside(write: Command) {
         }
         Ok(())
     });
+}
+
+/// The second `EXPIRE` has replaced the version of the first one, which loses to the `DEL`.
+#[test]
+fn two_expiries_in_one_frame_do_not_bring_a_deleted_value_back() {
+    let played = play("expiries", regions(VoterRegions::Home, 80), |world| {
+        let (referee, near) = delay_pushes_to_far_referee(world)?;
+        for value in 0..10 {
+            world.command(referee, Set(value))?;
+            world.command(near[0], Get)?;
+            world.send_to_pool(0, &[(near[0], Expire), (near[0], Expire), (referee, Del)]);
+            world.pass(500)?;
+            world.command(near[1], Get)?;
+        }
+        Ok(())
+    });
+    played.expect("it holds");
+}
+
+/// Begins a client in a region without voters. Returns the referee of its key, and the other nodes there.
+fn delay_pushes_to_far_referee(world: &mut World) -> Result<(usize, Vec<usize>), crate::Failure> {
+    world.add_pool_client(1, false, 0);
+    world.pass(2_000)?;
+    let mut near = world.plan.profile.nodes_in(1);
+    let (data, key) = (world.data(near[0]), world.pool_key(0));
+    let referee = data.view().referee(data.keyspace().partition_of(&key));
+    let referee = world.index_of(referee.expect("an owner"));
+    near.retain(|node| *node != referee);
+    world.net.late_pushes_to = Some((referee, Duration::from_millis(8)));
+    Ok((referee, near))
 }
 
 #[test]
