@@ -219,6 +219,16 @@ impl RaftGroup {
         from: NodeId,
         theirs: SelfReport,
     ) {
+        // A replaced stream may deliver a report after later ones. A restarted member may have forgotten its
+        // term, so only a fresh report proves another one late, and a question is answered in any case.
+        let is_late = (self.standing_of(context, from, FRESH))
+            .is_some_and(|known| known.seat == theirs.seat && known.term > theirs.term);
+        if is_late {
+            if theirs.is_question {
+                context.tell(from, self.standing(context, false));
+            }
+            return;
+        }
         self.standings.insert(from, (theirs, context.awake));
         if context.is_whole {
             context.inbox.set_stopping(from, theirs.is_stopping);

@@ -119,6 +119,13 @@ fn a_value_that_only_an_expiry_has_kept_is_not_deleted_twice() {
     hold("pools in regions", &pools_in_regions(), [203]);
 }
 
+/// Late reports of a voter once made two primaries hand over to each other again and again.
+#[test]
+fn a_report_of_an_earlier_term_moves_no_primary() {
+    hold("pools", &Profile::pools(), [5230]);
+    hold("pools in regions", &pools_in_regions(), [5030]);
+}
+
 /// Only leases bring a node the news of a write, and not the write.
 fn rows_are_lost(node: usize) -> Option<Leak> {
     Some(Leak(Some(node), |message| message.is_kept()))
