@@ -172,6 +172,8 @@ def takeover(cluster, _):
     # RECOVER is refused while any member in reach still follows the primary.
     misses_home = lambda status: status["regions_absent"] == "r1" and not status["decisions_primary"]
     wait_until(lambda: all(misses_home(cluster.status(node)) for node in NODES if region_of(node) != "r1"), "the home is not missed")
+    # The report of the last member that has lost the primary still has to cross to the other region.
+    time.sleep(2 * TRIP)
     cluster.ask(2, "NETDB", "DECISIONS", "RECOVER")
     assert [cluster.ask(node, "INCR", "taken") for node in (2, 3, 1)] == [1, 2, 1]
     cluster.run("heal")
