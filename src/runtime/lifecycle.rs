@@ -389,6 +389,11 @@ impl Lifecycle {
         self.is_stopped_by_client.load(Ordering::Relaxed)
     }
 
+    /// Whether the node has begun to stop.
+    pub fn is_stopping(&self) -> bool {
+        self.tasks.is_stopping()
+    }
+
     /// Cancelled when the node begins to stop.
     pub fn stopping(&self) -> CancellationToken {
         self.tasks.stopping().clone()

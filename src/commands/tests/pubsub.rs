@@ -676,3 +676,20 @@ async fn a_subscriber_cannot_run_a_subcommand_that_is_called_reset() {
     }
     assert_eq!(peer.call("RESET").await, Value::simple("RESET"));
 }
+
+/// The subscribers would look for the refused write in vain.
+#[tokio::test]
+async fn a_stopping_node_publishes_no_message_that_follows_a_refused_write() {
+    let server = Server::with_defaults().await;
+    let (mut peer, mut other) = (server.connect().await, server.connect().await);
+    peer.send(b"WAIT 1 0\r\nSET job 1\r\nPUBLISH news job\r\n")
+        .await;
+    monitoring::await_blocked(&mut other, 1).await;
+    server.node.lifecycle().stopping().cancel();
+    peer.receive().await;
+    for command in ["SET", "PUBLISH"] {
+        let reply = peer.receive().await;
+        let is_refused = matches!(&reply, Some(Value::Error(text)) if text.starts_with("SHUTDOWN"));
+        assert!(is_refused, "{command}: {reply:?}");
+    }
+}
