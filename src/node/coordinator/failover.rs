@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
@@ -15,7 +15,7 @@ use super::leasing::Fate;
 use crate::shard::Shard;
 use crate::shard::forward::Forwards;
 use crate::shard::held::HeldRequest;
-use crate::shard::task::Task;
+use crate::shard::task::{Task, WithdrawnWrite};
 
 impl Coordinator {
     /// An owner has run a forwarded write, which is not visible yet. `from` is that owner, or another
@@ -186,6 +186,18 @@ impl Coordinator {
 /// an earlier write, that write may be repeated, and the later write must then be repeated after it.
 fn has_run(copy: Option<&Partition>, reply: &Reply) -> bool {
     (copy.zip(reply.dot())).is_some_and(|(copy, dot)| copy.clock().base(dot.actor) >= dot.n)
+}
+
+/// Whether a withdrawn write has run on an owner within reach, and the copy here lacks that run. The push is
+/// then most likely on its way, and a second run would undo the writes that have followed the first one.
+pub(super) fn expects_first_run(
+    view: &View,
+    copy: Option<&Partition>,
+    withdrawn: Option<&WithdrawnWrite>,
+) -> bool {
+    let reply = withdrawn.and_then(|write| write.first_run.reply.as_ref());
+    let is_within_reach = |dot: Dot| view.reachable.contains(&dot.actor.node);
+    reply.is_some_and(|reply| reply.dot().is_some_and(is_within_reach) && !has_run(copy, reply))
 }
 
 /// A report of a withdrawn write, if possible of a run that the copy here has.

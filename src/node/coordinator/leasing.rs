@@ -17,7 +17,7 @@ use netdb_replication::{
 use netdb_store::{Authorship, InjectedFault, Partition};
 
 use super::Coordinator;
-use super::failover::answer_from_first_run;
+use super::failover::{answer_from_first_run, expects_first_run};
 use super::sent_snapshots::SentSnapshots;
 use crate::leases::{BUSY_SILENCE, Permit};
 use crate::shard::Shard;
@@ -443,7 +443,9 @@ impl Coordinator {
         if has_required && is_current && permit == Permit::Given {
             // Every earlier write is confirmed or times out, so the room comes.
             let has_room = !shard.quorums.is_crowded() || !first.request.is_plain_write();
-            return has_room.then_some(Fate::Runs);
+            let awaits_first_run = waited < PASSED_ON_AFTER
+                && expects_first_run(view, Some(copy), first.withdrawn.as_deref());
+            return (has_room && !awaits_first_run).then_some(Fate::Runs);
         }
         // The source of a request that has come back is asked again only after a pause.
         let has_paused = now.since(first.required.since()) >= PASSED_ON_AFTER;

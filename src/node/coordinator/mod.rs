@@ -30,7 +30,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Partition};
 
-use self::failover::answer_from_first_run;
+use self::failover::{answer_from_first_run, expects_first_run};
 use self::leasing::Leasing;
 use self::required::RegionWrites;
 use self::wait::Paused;
@@ -450,7 +450,9 @@ impl Coordinator {
             .filter(|_| !leases.breaks(InjectedFault::KeepFirstRuns));
         let outcome = if answer_from_first_run(&mut shard, task) {
             Ok(None)
-        } else if is_ready {
+        } else if is_ready
+            && !expects_first_run(&view, shard.partition(id), task.withdrawn.as_deref())
+        {
             self.run(&mut shard, task, request)
         } else {
             if forward.id.epoch.is_some() {

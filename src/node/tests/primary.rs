@@ -1,6 +1,6 @@
 //! Decisions and forwarded requests: which owner runs them, and what the node that asked sees.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -261,6 +261,44 @@ fn delete_twice(mut nodes: Nodes) {
     }
     assert!(answers[0].is_some());
     assert_eq!(answers, [answers[0]; 2]);
+}
+
+/// A second run would undo the writes that have followed the first one.
+#[test]
+fn an_owner_waits_for_a_first_run_that_is_on_its_way() {
+    let mut nodes = Nodes::sharing(4, 3);
+    let (key, value, context) = ("key".into(), "value".into(), None);
+    nodes.submit(
+        0,
+        Request::Put {
+            key,
+            value,
+            context,
+        },
+        Consistency::default(),
+    );
+    let Some((_, owner, PeerMessage::Forward(mut forward))) = nodes.queue.pop_back() else {
+        panic!("the write was not forwarded");
+    };
+    nodes.deliver_one((0, owner, PeerMessage::Forward(forward.clone())));
+    let late = std::mem::take(&mut nodes.queue);
+    let reply = late.iter().find_map(|(.., message)| match message {
+        PeerMessage::Ran(_, reply) => Some(Reply::clone(reply)),
+        _ => None,
+    });
+    let (before_ms, first_dot) = (nodes.now().wall_ms, reply.as_ref().and_then(Reply::dot));
+    forward.first_run = Some(FirstRun { before_ms, reply });
+    let other = 1 + owner % 3;
+    nodes.deliver_one((0, other, PeerMessage::Forward(forward)));
+    nodes.queue.extend(late);
+    let mut dots = BTreeSet::new();
+    nodes.deliver_if(|message| {
+        if let PeerMessage::Push { push, .. } = message {
+            dots.insert(push.dot);
+        }
+        true
+    });
+    assert_eq!(dots, BTreeSet::from([first_dot.expect("a report")]));
 }
 
 #[test]
