@@ -115,17 +115,19 @@ def data(client, tags):
     return list(zip(states[::2], states[1::2]))
 
 
-def prepared(client, before, number):
+def prepared(clients, before, number):
     tags = [next(TAGS) for _ in range(number)]
-    client.all(words(command, tag) for tag in tags for command in before.split(";"))
+    clients[0].all(words(command, tag) for tag in tags for command in before.split(";"))
     if before.endswith(EXPIRE_NOW):
-        wait_until(partial(is_absent, client, words("K", tags[-1])[0]), "the key does not expire", poll=0.001)
+        # The clocks of the nodes differ by a millisecond or so.
+        keys = [words("K", tag)[0] for tag in tags]
+        wait_until(lambda: not any(client("EXISTS", *keys) for client in clients), "the keys do not expire", poll=0.001)
     return tags
 
 
 def orders(client, before, pair):
     """The replies and the data after each of the two orders."""
-    tags = prepared(client, before, 2)
+    tags = prepared([client], before, 2)
     replies = []
     for tag, step in zip(tags, (1, -1)):
         commands = [words(command, tag, value) for command, value in zip(pair, "xy")]
@@ -138,7 +140,7 @@ def orders(client, before, pair):
 def overlaps(clients, before, pair, rounds):
     """The replies to the pair, with the data that a node shows afterwards, for each route and round."""
     routes = list(permutations(clients, 2)) * rounds
-    tags, replies = prepared(clients[0], before, len(routes)), []
+    tags, replies = prepared(clients, before, len(routes)), []
     for tag, route in zip(tags, routes):
         sends = list(zip(route, pair, "xy"))
         for client, command, value in sends[:: 1 if tag // len(clients) % 2 else -1]:
@@ -150,7 +152,7 @@ def overlaps(clients, before, pair, rounds):
 
 def beside_script(clients, others, before, pair):
     """Like `overlaps`, for one route. The second command follows when the script of the first one runs."""
-    (tag,) = prepared(clients[0], before, 1)
+    (tag,) = prepared(clients, before, 1)
     first, second = random.choice(clients), random.choice(others)
     first.send(*words(pair[0], tag, "x"))
     time.sleep(0.01)
@@ -198,7 +200,7 @@ def check_pairs(client, types, what, pairs, run):
                 total += times
                 if end not in right:
                     wrong += times
-                    print(f"{times} times: {before:.40}{EXPIRE_NOW * before.endswith(EXPIRE_NOW)}; {' | '.join(pair)}: {end!s:.200}", flush=True)
+                    print(f"{times} times: {before:.20} ... {before[-20:]}; {' | '.join(pair)}: {end!s:.200}", flush=True)
     print(f"{wrong} of {total} {what} fit no order")
     return wrong
 
