@@ -67,7 +67,7 @@ pub fn stage(name: &str, profile: Profile) -> Result<World, Failure> {
     stage_with_seed(name, profile, 0)
 }
 
-fn stage_with_seed(name: &str, profile: Profile, seed: u64) -> Result<World, Failure> {
+pub fn stage_with_seed(name: &str, profile: Profile, seed: u64) -> Result<World, Failure> {
     let steps = Vec::new();
     let mut world = World::new(Plan {
         seed,

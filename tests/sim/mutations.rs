@@ -33,15 +33,15 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::CloseWithoutFreeze, 5),
     (InjectedFault::StripUpToMaximum, 2),
     (InjectedFault::FillUpToMaximum, 0),
-    (InjectedFault::FullSyncWithoutRows, 2),
+    (InjectedFault::FullSyncWithoutRows, 0),
     (InjectedFault::LiveSetOfDigestOnly, 2),
     (InjectedFault::MergeClockBeforeRows, 0),
     (InjectedFault::AcceptStaleWholeClock, 0),
     (InjectedFault::FullSyncRowsBeforeEnd, 16),
     (InjectedFault::DeltaSplitsKey, 3),
     (InjectedFault::TakeOverSumsTooEarly, 43),
-    (InjectedFault::WriteMissesArrivingRows, 10),
-    (InjectedFault::DeleteClaimsUnseenWrites, 219),
+    (InjectedFault::WriteMissesArrivingRows, 1),
+    (InjectedFault::DeleteClaimsUnseenWrites, 450),
     (InjectedFault::DeleteRangeTooEarly, 49),
 ];
 

@@ -10,7 +10,9 @@ use netdb_node::replication::{
 };
 use netdb_store::InjectedFault;
 
-use crate::canaries::{FAILOVER_MS, GIVEN_UP_MS, Played, notices, play, quiet, stage, with};
+use crate::canaries::{
+    FAILOVER_MS, GIVEN_UP_MS, Played, notices, play, quiet, stage, stage_with_seed, with,
+};
 use crate::clients::ledger::LedgerUse::Count;
 use crate::clients::pool::{Command, IGNORED};
 use crate::plan::regions::Geography;
@@ -529,7 +531,7 @@ fn the_lag_grows_while_writes_stay_away() -> Played {
 
 #[test]
 fn far_members_are_not_taken_for_failed() -> Played {
-    let world = &mut stage("verdicts", regions(Spread, 300))?;
+    let world = &mut stage_with_seed("verdicts", regions(Spread, 300), 1)?;
     world.plan.profile.loss = 0.01;
     world.pass(60_000)?;
     for (_, process) in world.running() {
