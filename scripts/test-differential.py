@@ -266,7 +266,7 @@ def main():
         # Redis shows a hash whose fields have all expired until its next background cycle.
         start_server(cleanup, [*redis_command(port, folder, program=program), "--hz", 500], port, folder / "redis.log")
         redis = cleanup.enter_context(Client(port))
-        if redis("COMMAND", "INFO", "HGETDEL") == [None]:
+        if not redis.knows("HGETDEL"):
             raise Failure(f"{program} is older than Redis 8: set REDIS_8_SERVER to a newer one")
         flags = [*options.flags, *["--replicas", 3] * options.sharded]
         cluster = Cluster(cleanup, folder, size=5 if options.sharded else 3, flags=flags).found()
