@@ -219,8 +219,9 @@ impl RaftGroup {
         from: NodeId,
         theirs: SelfReport,
     ) {
-        // A replaced stream may deliver a report after later ones. A restarted member may have forgotten its
-        // term, so only a fresh report proves another one late, and a question is answered in any case.
+        // A report with a lower term than the sender's last report has arrived out of order. Or else the
+        // sender has restarted and forgotten its term. So the last report counts only while it is fresh,
+        // and the sender's question is still answered.
         let is_late = (self.standing_of(context, from, FRESH))
             .is_some_and(|known| known.seat == theirs.seat && known.term > theirs.term);
         if is_late {

@@ -239,7 +239,8 @@ impl<'a> Executor<'a> {
         let (keys, wall_ms) = (self.copy().keys(), task.call.now().wall_ms);
         // Claimed and expired elements are deleted too, but for clients they were gone already.
         let was_gone = keys.has_only_hidden_elements(&key, wall_ms)?;
-        // The expiry goes with the elements, so the referee must remove what was written just before it.
+        // The deletion also removes the key's expiry. An element that another node wrote just before the
+        // expiry would then stay for ever, so the referee must review the deletion.
         let has_expired = was_gone && !keys.is_all_claimed(&key, wall_ms)?;
         // A decision may be creating the missing key from another key of the bundle (R87).
         let deletes_missing = task.call.bundle().is_some_and(|bundle| bundle.deletes_any)

@@ -67,9 +67,9 @@ impl Arrivals {
             return;
         }
         overlap.note_generation(copy);
-        // The row may have versions that an earlier push of the batch removes. That is harmless
-        // only for a push that removes all, and for a rewrite of a deleted value. That rewrite must
-        // lose, although it has replaced the rewrite that has lost before it.
+        // The row may have versions that an earlier push of the batch removes. Those versions are
+        // harmless for a push that removes all, and for an `EXPIRE` of a deleted value. A second such
+        // `EXPIRE` replaces the version of the first one, so the referee must remove the second one too.
         let rewrites_deleted = overlap.is_rewrite() && matches!(before, Some(RowState::Empty));
         if let PushArrival::Overlapping(row) = arrival
             && (before.is_none() || deletes || rewrites_deleted)
