@@ -57,13 +57,14 @@ fn only_its_user_may_read_a_data_directory() {
     const WARNING: &str = "others may read the data directory";
     let directory = TempDir::new().expect("a directory");
     let mut node = filled(&directory);
+    // A running node renames and removes files between the listing and the look at each.
+    assert!(node.stop().success());
     let paths = all_below(node.data());
     assert!(paths.len() > 5, "{paths:?}");
     for path in paths {
         let mode = fs::metadata(&path).expect("it is there").permissions();
         assert_eq!(mode.mode() & 0o077, 0, "{path:?}");
     }
-    node.stop();
     assert!(!node.log().contains(WARNING));
     fs::set_permissions(node.data(), Permissions::from_mode(0o755)).expect("it is ours");
     node.start();
