@@ -61,6 +61,8 @@ pub struct Placement {
     target: Option<Vec<Vec<NodeId>>>,
     /// None if the successors are the target owners.
     successors: Option<Vec<Vec<NodeId>>>,
+    /// The target owners that are no current ones. Empty if the target owners are the current ones.
+    future: Vec<Vec<NodeId>>,
 }
 
 impl Placement {
@@ -133,9 +135,12 @@ impl Placement {
             target: changes.then(|| owners(replicas.next(), &is_target)),
             successors: (joins && leaves)
                 .then(|| owners(replicas.next(), &|claim| claim.phase == Phase::Active)),
+            future: Vec::new(),
             members,
             regions,
         };
+        let changed = placement.target.iter().flatten().zip(&placement.current);
+        placement.future = Vec::from_iter(changed.map(|(target, current)| only(target, current)));
         placement.fingerprint = placement.hash();
         placement
     }
@@ -203,6 +208,11 @@ impl Placement {
         self.at(self.target.as_ref().unwrap_or(&self.current), partition)
     }
 
+    /// The target owners of `partition` that are no current owners yet, the preferred first.
+    pub fn future(&self, partition: PartitionId) -> &[NodeId] {
+        self.at(&self.future, partition)
+    }
+
     /// The members, by id. If there are many more members than partitions, some own none.
     pub fn members(&self) -> impl Iterator<Item = (NodeId, Phase)> {
         self.members.iter().copied()
@@ -220,11 +230,11 @@ impl Placement {
     /// other successors.
     pub fn recipients(&self, partition: PartitionId) -> impl Iterator<Item = NodeId> {
         let (current, target) = (self.current(partition), self.target(partition));
-        let to_be = target.iter().filter(move |one| !current.contains(one));
-        let successors = self.successors(partition).iter();
+        let successors = self.at(self.successors.as_deref().unwrap_or_default(), partition);
         let successors =
-            successors.filter(move |one| !current.contains(one) && !target.contains(one));
-        current.iter().chain(to_be).chain(successors).copied()
+            (successors.iter()).filter(move |one| !current.contains(one) && !target.contains(one));
+        let future = self.future(partition);
+        current.iter().chain(future).chain(successors).copied()
     }
 
     fn at<'a>(&self, owners: &'a [Vec<NodeId>], partition: PartitionId) -> &'a [NodeId] {
@@ -249,6 +259,14 @@ impl Placement {
         }
         hash.digest()
     }
+}
+
+/// The owners among `these` that are not among `those`, in their order.
+pub(super) fn only(these: &[NodeId], those: &[NodeId]) -> Vec<NodeId> {
+    if these == those {
+        return Vec::new();
+    }
+    Vec::from_iter(these.iter().copied().filter(|one| !those.contains(one)))
 }
 
 /// The members that may stand in for a dead owner of `partition`, the preferred first: all active

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::keyspace::PartitionId;
-use super::owners::Placement;
+use super::owners::{Placement, only};
 use crate::clock::NodeId;
 
 /// The changes of owners in one partition. Partitions that keep their owners have no move.
@@ -55,21 +55,11 @@ impl Plan {
         }
         for partition in after.keyspace().all() {
             let (old, new) = (before.current(partition), after.target(partition));
-            for owner in old {
-                let tally = plan.nodes.entry(*owner).or_default();
-                tally.before += 1;
-                tally.losses += u32::from(!new.contains(owner));
-            }
-            for owner in new {
-                let tally = plan.nodes.entry(*owner).or_default();
-                tally.after += 1;
-                tally.gains += u32::from(!old.contains(owner));
-            }
-            let only = |these: &[NodeId], those: &[NodeId]| -> Vec<NodeId> {
-                let these = these.iter().filter(|one| !those.contains(one));
-                these.copied().collect()
-            };
             let (gains, losses) = (only(new, old), only(old, new));
+            plan.count(old, |tally| &mut tally.before);
+            plan.count(new, |tally| &mut tally.after);
+            plan.count(&gains, |tally| &mut tally.gains);
+            plan.count(&losses, |tally| &mut tally.losses);
             if !gains.is_empty() || !losses.is_empty() {
                 plan.moves.push(Move {
                     partition,
@@ -79,6 +69,12 @@ impl Plan {
             }
         }
         plan
+    }
+
+    fn count(&mut self, owners: &[NodeId], figure: fn(&mut Tally) -> &mut u32) {
+        for owner in owners {
+            *figure(self.nodes.entry(*owner).or_default()) += 1;
+        }
     }
 
     /// Number of copies that the change makes.

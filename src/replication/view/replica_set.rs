@@ -203,7 +203,7 @@ pub(super) fn confirming(
     let counts = |id: &&NodeId| **id == me || is_meant(id) && is_there(id);
     let size = |owners: &[NodeId]| owners.iter().filter(|id| is_meant(id)).count();
     let owners = current.iter().filter(counts).count();
-    let joining = target.iter().filter(|id| !current.contains(id));
+    let joining = placement.future(partition).iter();
     let growth = size(target).saturating_sub(size(current));
     Within {
         owners,
