@@ -1,6 +1,6 @@
 //! The messages with which the owners of a partition give each other read leases.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
@@ -99,6 +99,9 @@ pub struct Grant {
     pub snapshot: Option<u64>,
     /// If the snapshot is new: its copies, except those that the asker's copies have reached before.
     pub copies: Option<Vec<CopyState>>,
+    /// If the snapshot is new: the earlier owners that the sender still waits for. A restart makes a node
+    /// forget them.
+    pub former_owners: OwnerSets,
     /// Whether the sender promises not to excuse the asker.
     pub is_promise: bool,
     /// Whether the sender may lack writes that it has confirmed before its start.
@@ -116,9 +119,11 @@ pub struct CopyState {
     pub clock: Clock,
     /// The repeated writes that the giver remembers, and that the asker may not have got yet.
     pub repeated: Vec<RepeatedWrite>,
-    /// The sets of earlier owners that the giver still waits for. A restart makes a node forget them.
-    pub former_owners: BTreeSet<BTreeSet<NodeId>>,
 }
+
+/// Sets of owners, each with the partitions that it has owned. With full copies all partitions have
+/// the same owners, so a list for each partition would repeat each set hundreds of times.
+pub type OwnerSets = BTreeMap<BTreeSet<NodeId>, BTreeSet<PartitionId>>;
 
 /// Which owners have confirmed a write.
 pub struct Confirmed<'a> {

@@ -62,7 +62,7 @@ pub use group::{
 };
 pub use lease::{
     Confirmed, CopyState, Grant, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId,
-    SnapshotProgress,
+    OwnerSets, SnapshotProgress,
 };
 pub use message::{
     FirstRun, ForwardId, ForwardedRequest, PartitionHash, PeerMessage, QuestionId, SurveyMessage,

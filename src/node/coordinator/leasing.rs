@@ -1,7 +1,7 @@
 //! Connects leases with copies: the clocks that are sent with a promise, and the requests that wait
 //! for a lease.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
     Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LATE_AFTER, LeaseAnswer,
-    LeaseMessage, LeaseRequest, Note, Ordered, OrderedGuard, Rank, Reply, ReplyTo, Request,
-    RequestError, SnapshotProgress, View, WriteWait,
+    LeaseMessage, LeaseRequest, Note, Ordered, OrderedGuard, OwnerSets, Rank, Reply, ReplyTo,
+    Request, RequestError, SnapshotProgress, View, WriteWait,
 };
 use netdb_store::{Authorship, InjectedFault, Partition};
 
@@ -195,7 +195,8 @@ impl Coordinator {
         if let Some(grant) = answered.answer.grant.as_mut()
             && let Some(id) = grant.snapshot.filter(|_| answered.needs_clocks)
         {
-            grant.copies = Some(self.snapshot(from, id, &request));
+            let (copies, former_owners) = self.snapshot(from, id, &request);
+            (grant.copies, grant.former_owners) = (Some(copies), former_owners);
         }
         let is_freed = answered.is_freed;
         call.send(from, answered.into_message().into());
@@ -205,14 +206,20 @@ impl Coordinator {
     }
 
     /// The copies here that `holder` owns, as far as they have changed since the snapshot that its
-    /// `request` names. If the holder has not reached that snapshot, it gets all clocks.
-    fn snapshot(&self, holder: NodeId, id: u64, request: &LeaseRequest) -> Vec<CopyState> {
+    /// `request` names. If the holder has not reached that snapshot, it gets all clocks. Also returns the
+    /// earlier owners of all those copies.
+    fn snapshot(
+        &self,
+        holder: NodeId,
+        id: u64,
+        request: &LeaseRequest,
+    ) -> (Vec<CopyState>, OwnerSets) {
         let mut versions = (self.leasing.snapshots.lock().get_mut(&holder))
             .and_then(|sent| sent.acknowledge(request.snapshot))
             .unwrap_or_default();
         let is_reached = request.progress == SnapshotProgress::Reached;
         let (view, mut states) = (self.copies.view(), Vec::new());
-        let mut former_owners = self.copies.leases().former_owners();
+        let mut shared = BTreeSet::new();
         let is_shared = |copy: &&Partition| {
             let group = view.group(copy.id());
             self.copies.keyspace().partitions > copy.id().0
@@ -225,18 +232,15 @@ impl Coordinator {
                 let (partition, hash) = (copy.id(), copy.clock().hash());
                 let revision = shard.repeats.revision(partition);
                 let sent = versions.insert(partition, (hash, revision));
-                let former_owners = former_owners.take(partition);
+                shared.insert(partition);
                 let is_known = is_reached && sent == Some((hash, revision));
-                if !is_known && (!copy.clock().is_empty() || revision > 0)
-                    || !former_owners.is_empty()
-                {
+                if !is_known && (!copy.clock().is_empty() || revision > 0) {
                     states.push(CopyState {
                         partition,
                         clock: copy.clock().clone(),
                         repeated: shard
                             .repeats
                             .since(partition, sent.map_or(0, |(_, known)| known)),
-                        former_owners,
                     });
                 }
             }
@@ -244,7 +248,8 @@ impl Coordinator {
         let mut snapshots = self.leasing.snapshots.lock();
         snapshots.retain(|id, _| view.members.contains(id));
         snapshots.entry(holder).or_default().add(id, versions);
-        states
+        drop(snapshots);
+        (states, self.copies.leases().former_owners(&shared))
     }
 
     fn take_answer(
@@ -256,11 +261,15 @@ impl Coordinator {
     ) {
         let states = answer.grant.as_mut().and_then(|grant| grant.copies.take());
         let (now, view) = (call.now().mono, self.copies.view());
+        if let Some(grant) = answer
+            .grant
+            .as_mut()
+            .filter(|_| answer.roster == view.roster_fingerprint)
+        {
+            (self.copies.leases()).adopt_former_owners(std::mem::take(&mut grant.former_owners));
+        }
         let missing = |state: CopyState| {
             let id = state.partition;
-            if answer.roster == view.roster_fingerprint {
-                (self.copies.leases()).adopt_former_owners(id, state.former_owners);
-            }
             let shard = &mut *self.copies.known(id)?.lock();
             let copy = shard.partitions.get_mut(&id)?;
             if !state.repeated.is_empty() {

@@ -6,44 +6,58 @@
 //!
 //! A node that restarts meanwhile learns the earlier owners again, from the owners that promise to it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
-use netdb_replication::View;
+use netdb_replication::{OwnerSets, View};
 
-pub(crate) type OwnerSets = BTreeSet<BTreeSet<NodeId>>;
-
-/// For each partition, the sets of owners of which too few are known to have a later roster.
-#[derive(Clone, Default)]
-pub(crate) struct FormerOwners(BTreeMap<PartitionId, OwnerSets>);
+/// The sets of owners of which too few are known to have a later roster.
+#[derive(Default)]
+pub(super) struct FormerOwners(OwnerSets);
 
 impl FormerOwners {
     /// Notes the owners that a new view replaces.
     pub(super) fn follow(&mut self, before: &View, view: &View) {
+        let mut needless = BTreeSet::new();
         for id in view.placement.keyspace().all() {
             let (earlier, present) = (owners_in(before, id), owners_in(view, id));
             if !present.contains(&view.me) || present.len() == 1 {
-                self.0.remove(&id);
+                needless.insert(id);
             } else if earlier != present {
-                self.0.entry(id).or_default().insert(earlier);
+                self.0.entry(earlier).or_default().insert(id);
             }
+        }
+        self.0.retain(|_, partitions| {
+            partitions.retain(|id| !needless.contains(id));
+            !partitions.is_empty()
+        });
+    }
+
+    pub(super) fn add(&mut self, sets: OwnerSets) {
+        for (owners, mut partitions) in sets.into_iter().filter(|(_, of)| !of.is_empty()) {
+            self.0.entry(owners).or_default().append(&mut partitions);
         }
     }
 
-    pub(super) fn add(&mut self, id: PartitionId, mut sets: OwnerSets) {
-        self.0.entry(id).or_default().append(&mut sets);
+    /// The sets of these partitions.
+    pub(super) fn of(&self, partitions: &BTreeSet<PartitionId>) -> OwnerSets {
+        let sets = self
+            .0
+            .iter()
+            .map(|(owners, of)| (owners.clone(), of & partitions));
+        sets.filter(|(_, of)| !of.is_empty()).collect()
     }
 
-    pub(crate) fn take(&mut self, id: PartitionId) -> OwnerSets {
-        self.0.remove(&id).unwrap_or_default()
-    }
-
-    /// Forgets the sets of which half have `moved_on`.
-    pub(super) fn settle(&mut self, moved_on: impl Fn(PartitionId, NodeId) -> bool) {
-        self.0.retain(|id, sets| {
-            sets.retain(|owners| !is_half(owners, |owner| moved_on(*id, owner)));
-            !sets.is_empty()
+    /// Forgets the sets of which half have `moved_on` in a partition. Without a partition, `moved_on`
+    /// tells whether an owner has done so in any.
+    pub(super) fn settle(&mut self, moved_on: impl Fn(Option<PartitionId>, NodeId) -> bool) {
+        self.0.retain(|owners, partitions| {
+            let is_settled = |id| is_half(owners, |owner| moved_on(id, owner));
+            if is_settled(None) {
+                partitions.retain(|id| !is_settled(Some(*id)));
+            }
+            !partitions.is_empty()
         });
     }
 
@@ -51,18 +65,22 @@ impl FormerOwners {
         self.0.is_empty()
     }
 
-    pub(super) fn has(&self, id: PartitionId) -> bool {
-        self.0.contains_key(&id)
-    }
-
     pub(super) fn all(&self) -> impl Iterator<Item = NodeId> {
-        self.0.values().flatten().flatten().copied()
+        self.0.keys().flatten().copied()
     }
 
-    /// Whether half of each set of a partition may still answer.
-    pub(super) fn are_heard(&self, id: PartitionId, is_heard: impl Fn(NodeId) -> bool) -> bool {
-        let mut sets = self.0.get(&id).into_iter().flatten();
-        sets.all(|owners| is_half(owners, &is_heard))
+    /// The partitions that have a set of which less than half `counts`.
+    pub(super) fn lacking_half(
+        &self,
+        counts: impl Fn(NodeId) -> bool,
+    ) -> impl Iterator<Item = PartitionId> {
+        let sets = self.0.iter().filter(move |(of, _)| !is_half(of, &counts));
+        sets.flat_map(|(_, partitions)| partitions).copied()
+    }
+
+    /// The partitions that have a set, some of them several times.
+    pub(super) fn partitions(&self) -> impl Iterator<Item = PartitionId> {
+        self.0.values().flatten().copied()
     }
 }
 

@@ -236,6 +236,11 @@ impl Giver {
         }
     }
 
+    /// Whether the giver has vouched under the present roster for the copy of a partition, or of any.
+    pub(super) fn has_vouched(&self, id: Option<PartitionId>) -> bool {
+        (id.map_or(self.word.current_until, |id| self.current_until(id))).is_some()
+    }
+
     /// Whether the giver vouches for all copies, for a request that came at `arrived`.
     pub(super) fn vouches_for(&self, arrived: Instant) -> bool {
         self.lacking().is_empty() && self.word.current_until >= Some(arrived)

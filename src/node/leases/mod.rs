@@ -37,11 +37,10 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Asker, Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseMessage,
-    LeaseRequest, Ordered, Rank, Request, View, WriteWait,
+    LeaseRequest, Ordered, OwnerSets, Rank, Request, View, WriteWait,
 };
 use netdb_store::{InjectedFault, Options};
 
-use self::former::{FormerOwners, OwnerSets};
 pub(crate) use self::giver::BUSY_SILENCE;
 use self::giver::SILENCE;
 use self::stalls::Stalls;
@@ -414,15 +413,15 @@ impl Leases {
         self.state.lock().awaits_former_owners()
     }
 
-    /// The earlier owners that this node waits for.
-    pub(crate) fn former_owners(&self) -> FormerOwners {
-        self.state.lock().former_owners().clone()
+    /// The earlier owners that this node waits for in these partitions.
+    pub(crate) fn former_owners(&self, partitions: &BTreeSet<PartitionId>) -> OwnerSets {
+        self.state.lock().former_owners().of(partitions)
     }
 
     /// Takes the earlier owners that a giver waits for. Call it before the giver's answer is taken.
-    pub(crate) fn adopt_former_owners(&self, id: PartitionId, sets: OwnerSets) {
-        if !sets.is_empty() {
-            self.state.lock().adopt_former_owners(id, sets);
+    pub(crate) fn adopt_former_owners(&self, owners: OwnerSets) {
+        if !owners.is_empty() {
+            self.state.lock().adopt_former_owners(owners);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
-use netdb_replication::{Grant, LeaseRequest, LeaseRequestId, SnapshotProgress};
+use netdb_replication::{Grant, LeaseRequest, LeaseRequestId, OwnerSets, SnapshotProgress};
 use netdb_store::{InjectedFault, Options};
 
 use super::{EPOCH_BITS, LEASE_AS_GIVEN, as_given};
@@ -170,6 +170,7 @@ impl Promises {
         let grant = Grant {
             snapshot: holder.snapshot,
             copies: None,
+            former_owners: OwnerSets::new(),
             is_promise,
             is_recovering: self.is_recovering,
             excused,

@@ -8,12 +8,12 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Call, Confirmed, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId, ReplicaSet, View,
-    WriteWait,
+    Call, Confirmed, LeaseAnswer, LeaseMessage, LeaseRequest, LeaseRequestId, OwnerSets,
+    ReplicaSet, View, WriteWait,
 };
 use netdb_store::{InjectedFault, Options};
 
-use super::former::{FormerOwners, OwnerSets};
+use super::former::FormerOwners;
 use super::giver::{Giver, SILENCE};
 use super::minority::MinorityWarnings;
 use super::promises::{Granted, Promises};
@@ -34,6 +34,16 @@ const SUSPECTED_FOR: Duration = Duration::from_secs(15);
 
 /// An owner is late after this many usual round trips, and never before [`LATE_AFTER`].
 const LATE_AFTER_TRIPS: u32 = 4;
+
+/// What the standing of a partition depends on, beside its owners.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Circumstances {
+    /// Whether a node may still serve the partition under an earlier roster.
+    is_bound: bool,
+    has_silent_former_owners: bool,
+    /// Whether the copy lacks writes that a giver has.
+    lacks_writes: bool,
+}
 
 /// Both sides of this node's leases.
 pub(super) struct LeaseState {
@@ -163,9 +173,9 @@ impl LeaseState {
     }
 
     /// Waits for the former owners that a giver waits for, if this node may have forgotten them.
-    pub(super) fn adopt_former_owners(&mut self, id: PartitionId, sets: OwnerSets) {
+    pub(super) fn adopt_former_owners(&mut self, owners: OwnerSets) {
         if self.is_recovering() && !self.options.breaks(InjectedFault::StartWithoutFormerOwners) {
-            self.former_owners.add(id, sets);
+            self.former_owners.add(owners);
             self.ask_former_owners();
         }
     }
@@ -178,7 +188,7 @@ impl LeaseState {
         }
         let (view, givers) = (&self.view, &self.givers);
         self.former_owners.settle(|id, owner| {
-            let has_answered = |giver: &Giver| giver.current_until(id).is_some();
+            let has_answered = |giver: &Giver| giver.has_vouched(id);
             owner == view.me
                 || !view.members.contains(&owner)
                 || givers.get(&owner).is_some_and(has_answered)
@@ -515,40 +525,64 @@ impl LeaseState {
         self.suspects.all(now).next().is_some()
     }
 
-    /// The standing of each partition of clients' keys.
+    /// The standing of each partition of clients' keys. Each answer of a giver calls this, so neighbouring
+    /// partitions with the same owners and circumstances share one computation.
     pub(super) fn standings(&self, now: Instant) -> impl Iterator<Item = Standing> {
-        let is_bound = self.is_bound(now);
-        let mut last: Option<(&ReplicaSet, Standing)> = None;
-        let may_differ = self.lacking().next().is_some() || self.awaits_former_owners();
-        self.view.placement.keyspace().all().map(move |id| {
+        let mut last: Option<(&ReplicaSet, Circumstances, Standing)> = None;
+        let all = self.view.placement.keyspace().all();
+        all.zip(self.circumstances(now)).map(move |(id, own)| {
             let owners = self.view.group(id).near();
             let is_alike =
                 |of: &ReplicaSet| of.is_owner == owners.is_owner && of.owners == owners.owners;
             match last {
-                Some((of, standing)) if !may_differ && is_alike(of) => standing,
-                _ => last.insert((owners, self.standing(now, id, is_bound))).1,
+                Some((of, theirs, standing))
+                    if !own.lacks_writes && own == theirs && is_alike(of) =>
+                {
+                    standing
+                }
+                _ => last.insert((owners, own, self.standing(now, id, own))).2,
             }
         })
     }
 
-    fn standing(&self, now: Instant, id: PartitionId, is_bound: bool) -> Standing {
-        let owners = self.view.group(id).near();
-        let givers = || {
-            let all = owners.owners.iter();
-            all.filter_map(|peer| Some((*peer, self.givers.get(peer)?)))
+    /// The circumstances of each partition of clients' keys.
+    fn circumstances(&self, now: Instant) -> Vec<Circumstances> {
+        let usual = Circumstances {
+            is_bound: self.is_bound(now),
+            ..Circumstances::default()
         };
-        let needed = owners.size() / 2;
-        let is_heard =
-            |(peer, giver): &(NodeId, &Giver)| !giver.is_silent(self.view.reachable.contains(peer));
+        let mut all = vec![usual; usize::from(self.view.placement.keyspace().partitions)];
+        let mut mark = |id: PartitionId, mark: fn(&mut Circumstances)| {
+            all.get_mut(usize::from(id.0)).map(mark);
+        };
+        for id in self.lacking().flat_map(|(_, writes)| writes.keys()) {
+            mark(*id, |of| of.lacks_writes = true);
+        }
+        for id in self.former_owners.partitions() {
+            mark(id, |of| of.is_bound = true);
+        }
         let may_answer = |peer| {
-            self.givers
-                .get(&peer)
-                .is_none_or(|giver| is_heard(&(peer, giver)))
+            let is_reachable = self.view.reachable.contains(&peer);
+            (self.givers.get(&peer)).is_none_or(|giver| !giver.is_silent(is_reachable))
         };
-        let heard = givers().filter(is_heard).count();
+        for id in self.former_owners.lacking_half(may_answer) {
+            mark(id, |of| of.has_silent_former_owners = true);
+        }
+        all
+    }
+
+    fn standing(&self, now: Instant, id: PartitionId, circumstances: Circumstances) -> Standing {
+        let owners = self.view.group(id).near();
+        let peers = owners.owners.iter().filter(|_| owners.is_owner);
+        let givers = Vec::from_iter(peers.filter_map(|id| Some((*id, self.givers.get(id)?))));
+        let needed = owners.size() / 2;
+        let is_heard = |(peer, giver): &&(NodeId, &Giver)| {
+            !giver.is_silent(self.view.reachable.contains(peer))
+        };
+        let heard = givers.iter().filter(is_heard).count();
         let is_isolated =
-            owners.is_owner && (heard < needed || !self.former_owners.are_heard(id, may_answer));
-        let timely = givers().filter(|(_, giver)| !giver.is_late()).count();
+            owners.is_owner && (heard < needed || circumstances.has_silent_former_owners);
+        let timely = givers.iter().filter(|(_, giver)| !giver.is_late()).count();
         // If one of two owners lacks a majority, so does the other.
         let is_in_minority =
             owners.is_owner && owners.size() > 2 && (is_isolated || timely < needed);
@@ -561,14 +595,13 @@ impl LeaseState {
                 is_isolated,
             };
         }
-        let by = |count: usize, until: &dyn Fn(&Giver) -> Option<Instant>| {
-            let all = || givers().map(|(_, giver)| until(giver));
-            let is_shared = |one: &Option<Instant>| all().filter(|of| of >= one).count() >= count;
-            all()
-                .filter(is_shared)
-                .max()
-                .flatten()
-                .filter(|_| !is_bound && !self.former_owners.has(id))
+        // The latest time that `count` givers have reached.
+        let mut times = Vec::with_capacity(givers.len());
+        let mut by = |count: usize, until: &dyn Fn(&Giver) -> Option<Instant>| {
+            times.clear();
+            times.extend(givers.iter().map(|(_, giver)| until(giver)));
+            let at = (times.len().checked_sub(count)).filter(|_| !circumstances.is_bound)?;
+            *times.select_nth_unstable(at).1
         };
         // A recovering owner is no part of a majority. If too few others are left, the copy needs
         // the writes of all owners that answer (R60).
@@ -576,12 +609,12 @@ impl LeaseState {
             giver.current_until(id).filter(|_| !giver.is_recovering())
         });
         let current_until = by_majority.max(by(heard, &|giver| giver.current_until(id)));
-        let is_source = |(peer, giver): &(NodeId, &Giver)| {
+        let is_source = |(peer, giver): &&(NodeId, &Giver)| {
             giver.is_ahead_in(id, now)
                 && !self.has_failed(*peer)
                 && !self.warnings.has_warned(id, *peer)
         };
-        let source = givers().find(is_source).map(|(peer, _)| peer);
+        let source = givers.iter().find(is_source).map(|(peer, _)| *peer);
         Standing {
             current_until,
             agreed_until: by(needed, &Giver::agreed_until),
