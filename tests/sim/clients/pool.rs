@@ -590,6 +590,15 @@ impl World {
         }
     }
 
+    /// A node may lose its links after it has sent a decision, and have them again before the reply.
+    pub fn see_link_change(&mut self, node: usize) {
+        let calls = self.pool.clients.iter().flat_map(|of| &of.calls);
+        let open = calls.filter(|call| call.node == node && call.reply.is_none());
+        for id in Vec::from_iter(open.map(|call| call.id)) {
+            self.excuse_outsider(id);
+        }
+    }
+
     /// A delta reaches a node. It overtakes pushes only where some were lost or late (R74).
     pub fn see_pool_delta(&mut self, node: usize, delta: &Delta) {
         if self.plan.profile.weather.is_zero() {

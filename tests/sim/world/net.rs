@@ -251,6 +251,7 @@ impl World {
                 if changes {
                     self.tell(|world| format!("{} to {peer}: link {possible}", world.nodes[a].id));
                     self.act(a, |process, now| process.link(now, peer, possible));
+                    self.see_link_change(a);
                 }
             }
         }
