@@ -167,11 +167,8 @@ impl Replica for LocalReplica {
         };
         let near = primary.filter(has_waited);
         (self.coordinator).note_own_writes(primary, near.is_some(), reply.dots(partition));
-        let Some(primary) = near else {
+        if near.is_none() {
             return (self.coordinator).reply_when_visible(call, client, partition, level, reply);
-        };
-        if primary != self.copies.me() {
-            (self.copies.shard_of(partition).lock().forwards).prefer(partition, primary);
         }
         call.push(client.remote_reply(reply));
     }

@@ -246,4 +246,8 @@ pub enum InjectedFault {
     CountAcrossExpiry,
     /// N126: a node deletes expired keys by a copy that may lack writes (R92).
     SweepStaleCopies,
+    /// N127: a node without a copy keeps asking another owner although the primary is back (R93).
+    KeepChosenOwner,
+    /// N128: an owner does not report that the referee has corrected the reply to a forwarded write (R94).
+    KeepFirstReport,
 }

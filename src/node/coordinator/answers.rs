@@ -119,7 +119,7 @@ impl Coordinator {
             };
             shard
                 .quorums
-                .recount(question.id, count.filter(is_of_referee));
+                .recount(call, question.id, count.filter(is_of_referee));
             shard
                 .quorums
                 .pushed(call, &view, from, question.partition, question.id);

@@ -15,6 +15,7 @@ use super::leasing::Fate;
 use crate::shard::Shard;
 use crate::shard::forward::Forwards;
 use crate::shard::held::HeldRequest;
+use crate::shard::reports::ReportedRun;
 use crate::shard::task::{Task, WithdrawnWrite};
 
 impl Coordinator {
@@ -50,8 +51,10 @@ impl Coordinator {
         if !self.copies.breaks(InjectedFault::ReviewWithdrawnRuns) {
             (shard.quorums.reports()).note_withdrawal(call.now().mono, asker, forward);
         }
-        if let Some(reply) = find_report(&mut shard, asker, forward) {
-            call.send(asker, PeerMessage::Ran(forward, reply));
+        let shard = &mut *shard;
+        let copy = shard.partitions.get(&forward.partition).map(Box::as_ref);
+        if let Some(run) = shard.quorums.reports().find(asker, forward, copy) {
+            call.send(asker, PeerMessage::Ran(forward, run.reply.clone().into()));
         }
     }
 
@@ -182,12 +185,6 @@ impl Coordinator {
     }
 }
 
-/// Whether a copy has the write that got this reply, and all earlier writes of its actor. If the copy lacks
-/// an earlier write, that write may be repeated, and the later write must then be repeated after it.
-fn has_run(copy: Option<&Partition>, reply: &Reply) -> bool {
-    (copy.zip(reply.dot())).is_some_and(|(copy, dot)| copy.clock().base(dot.actor) >= dot.n)
-}
-
 /// Whether a withdrawn write has run on an owner within reach, and the copy here lacks that run. The push is
 /// then most likely on its way, and a second run would undo the writes that have followed the first one.
 pub(super) fn expects_first_run(
@@ -195,15 +192,9 @@ pub(super) fn expects_first_run(
     copy: Option<&Partition>,
     withdrawn: Option<&WithdrawnWrite>,
 ) -> bool {
-    let reply = withdrawn.and_then(|write| write.first_run.reply.as_ref());
+    let run = withdrawn.and_then(|write| write.first_run.reply.as_ref().map(ReportedRun::of));
     let is_within_reach = |dot: Dot| view.reachable.contains(&dot.actor.node);
-    reply.is_some_and(|reply| reply.dot().is_some_and(is_within_reach) && !has_run(copy, reply))
-}
-
-/// A report of a withdrawn write, if possible of a run that the copy here has.
-fn find_report(shard: &mut Shard, asker: NodeId, forward: ForwardId) -> Option<Box<Reply>> {
-    let copy = shard.partitions.get(&forward.partition).map(Box::as_ref);
-    (shard.quorums.reports()).find(asker, forward, |reply| has_run(copy, reply))
+    run.is_some_and(|run| run.dot.is_some_and(is_within_reach) && !run.is_in(copy))
 }
 
 /// Gives a withdrawn write the reply of its first run, and returns true, if the copy has that run. The
@@ -212,15 +203,14 @@ pub(super) fn answer_from_first_run(shard: &mut Shard, task: &mut Task<'_>) -> b
     let Some(withdrawn) = &task.withdrawn else {
         return false;
     };
-    let kept = find_report(shard, task.origin(), withdrawn.forward);
     let copy = shard.partitions.get(&task.partition).map(Box::as_ref);
-    let mut replies = kept
-        .as_deref()
-        .into_iter()
-        .chain(&withdrawn.first_run.reply);
-    let Some((copy, reply)) = copy.zip(replies.find(|reply| has_run(copy, reply)).cloned()) else {
+    let kept = (shard.quorums.reports()).find(task.origin(), withdrawn.forward, copy);
+    let of_asker = withdrawn.first_run.reply.as_ref().map(ReportedRun::of);
+    let run = kept.into_iter().chain(of_asker).find(|run| run.is_in(copy));
+    let Some((copy, run)) = copy.zip(run) else {
         return false;
     };
-    (shard.quorums).await_replicas(task, copy, DotSet::from_iter(reply.dot()), reply);
+    let (dots, reply) = (DotSet::from_iter(run.dot), run.reply.clone());
+    shard.quorums.await_replicas(task, copy, dots, reply);
     true
 }

@@ -1,7 +1,7 @@
 //! Requests forwarded to another owner: those for keys that this node does not serve, and those
 //! for the first owner that serves ([`Role::Preferred`]).
 //!
-//! This node keeps asking the same owner while that owner answers and serves. A request is forwarded only
+//! This node asks the primary while the primary answers and serves (PROTOCOL R93). A request is forwarded only
 //! once: a node that does not serve it says so, and this node asks the next owner. A request for the
 //! first owner goes to the owners in order of preference; an owner runs its own requests when it is the
 //! next.
@@ -134,7 +134,7 @@ impl Forwards {
         role: Role,
     ) -> Outcome {
         let id = task.partition;
-        let to = self.choose(route, id, role, &[]);
+        let to = self.choose(route, id, role, None);
         let may_wait = match role {
             Role::Any => route.serves || self.leases.awaits_links(),
             Role::Preferred => self.leases.awaits_links(),
@@ -512,7 +512,7 @@ impl Forwards {
             waiting.to = if is_best_here {
                 None
             } else {
-                self.choose(route, partition, waiting.role, &waiting.tried)
+                self.choose(route, partition, waiting.role, Some(&waiting))
             };
             // The near owners are fetching what they lack, and a far one may lack this region's writes.
             let is_early = waiting.is_lacked
@@ -559,15 +559,16 @@ impl Forwards {
         None
     }
 
-    /// The owner to ask. A worse one stays chosen if the route names it, or while the next request could
-    /// overtake earlier ones.
+    /// The owner to ask, also for a request that was `sent` before. A worse owner stays chosen if the route
+    /// names it, while the next request could overtake earlier ones, and while it may have a first run.
     fn choose(
         &mut self,
         route: Route<'_>,
         partition: PartitionId,
         role: Role,
-        tried: &[NodeId],
+        sent: Option<&PendingForward>,
     ) -> Option<NodeId> {
+        let tried = sent.map_or(&[][..], |sent| &sent.tried);
         let untried = route
             .ahead()
             .iter()
@@ -577,17 +578,23 @@ impl Forwards {
             untried.clone().next()
         } else {
             let usable = untried.filter(|id| !self.leases.avoids(partition, *id));
-            self.choice.among(usable, partition, |id| {
+            let must_stay = |id| {
                 route.better == Some(id) || self.waiting_of(partition).any(|one| one.to == Some(id))
-            })
+            };
+            let may_stay = || {
+                (self.waiting_of(partition).chain(sent)).any(|one| one.first_run.is_some())
+                    || self.leases.breaks(InjectedFault::KeepChosenOwner)
+            };
+            self.choice.among(usable, partition, may_stay, must_stay)
         }?;
         self.choice.chosen.insert(partition, owner);
         Some(owner)
     }
 }
 
-/// Which owner gets the requests that any owner can run. It stays the same, so that requests keep
-/// their order, unless a better one is there.
+/// Which owner gets the requests that any owner can run. That is the primary if possible, because only the
+/// primary's report of a write has the right count. The owner changes only while no request waits, so
+/// that requests keep their order.
 #[derive(Default)]
 struct OwnerChoice {
     /// The owner that this node currently asks, per partition.
@@ -608,11 +615,13 @@ impl OwnerChoice {
         self.far = view.far_members();
     }
 
-    /// The owner that was asked before, if it is as good as any or `must_stay`; or else the best.
+    /// The first of the best owners. The owner that was asked before is kept if it `must_stay`, or if it is
+    /// as good as any and `may_stay`.
     fn among(
         &self,
         mut owners: impl Iterator<Item = NodeId> + Clone,
         partition: PartitionId,
+        may_stay: impl Fn() -> bool,
         must_stay: impl Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
         let drawbacks = |id: &NodeId| {
@@ -625,7 +634,8 @@ impl OwnerChoice {
         let best = owners.clone().min_by_key(drawbacks)?;
         let chosen = owners.find(|id| self.chosen.get(&partition) == Some(id));
         chosen
-            .filter(|id| drawbacks(id) == drawbacks(&best) || must_stay(*id))
+            .filter(|id| *id != best)
+            .filter(|id| must_stay(*id) || drawbacks(id) == drawbacks(&best) && may_stay())
             .or(Some(best))
     }
 }

@@ -18,7 +18,7 @@ pub(crate) mod quorum;
 mod recent;
 pub(crate) mod removals;
 pub(crate) mod repeats;
-mod reports;
+pub(crate) mod reports;
 pub(crate) mod required;
 mod reviews;
 pub(crate) mod route;

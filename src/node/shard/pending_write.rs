@@ -202,15 +202,20 @@ impl Awaited {
         }
     }
 
-    /// Changes the reply, unless the client has it already.
-    pub(super) fn correct(&mut self, counted: Counted, count: u64) {
+    /// Changes the reply, unless the client has it already. For a forwarded request, returns the asker and
+    /// the new reply.
+    pub(super) fn correct(&mut self, counted: Counted, count: u64) -> Option<(Asker, Reply)> {
+        let correct = |client: &ReplyTo, done: &mut Reply, is_last| {
+            counted.correct(done, count, is_last);
+            Some((client.asker()?, done.clone()))
+        };
         match self {
-            Self::One(_, done) => counted.correct(done, count, true),
+            Self::One(client, done) => correct(client, done, true),
             Self::Several(several) => {
-                if let Some(several) = several.lock().as_mut() {
-                    several.deletions -= usize::from(counted == Counted::Deletion);
-                    counted.correct(&mut several.done, count, several.deletions == 0);
-                }
+                let mut several = several.lock();
+                let several = several.as_mut()?;
+                several.deletions -= usize::from(counted == Counted::Deletion);
+                correct(&several.client, &mut several.done, several.deletions == 0)
             }
         }
     }

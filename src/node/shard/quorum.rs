@@ -335,8 +335,8 @@ impl Quorums {
         if !is_concerned {
             self.unleased_until = task.call.now().mono + UNLEASED_FOR;
         }
-        if count > 0 {
-            self.reports.report(task, &done);
+        if let Some(asker) = task.asker.filter(|_| count > 0) {
+            self.reports.report(&mut task.call, view, asker, &done);
         }
         let range = task.range.take().inspect(|range| range.send(task));
         let is_done = range.is_none() && (count == 0 || needs.are_met_alone() && !is_concerned);
@@ -414,7 +414,7 @@ impl Quorums {
             return;
         };
         if node == self.me {
-            self.recount(id, overlap.count());
+            self.recount(call, id, overlap.count());
             if let Some(writing) = self.writes.payload_mut(id) {
                 writing.awaits_referee = false;
             }
@@ -446,14 +446,19 @@ impl Quorums {
 
     /// Corrects a write's reply by the referee's [count](Overlap::count). A write that has run before keeps
     /// its own count, because the referee may have counted that first run.
-    pub(crate) fn recount(&mut self, id: u64, count: Option<u64>) {
+    pub(crate) fn recount(&mut self, call: &mut Call<'_>, id: u64, count: Option<u64>) {
         if let Some(count) = count
             && let Some(writing) = self.writes.payload_mut(id)
             && let counted = std::mem::replace(&mut writing.counted, Counted::Not)
             && counted.differs_from(count)
             && !(writing.part_of.asker()).is_some_and(|of| self.reports.has_earlier_run(of))
         {
-            writing.part_of.correct(counted, count);
+            let corrected = writing.part_of.correct(counted, count);
+            if let Some((asker, reply)) = corrected
+                && !self.leases.breaks(InjectedFault::KeepFirstReport)
+            {
+                (self.reports).report(call, &self.leases.view(), asker, &reply);
+            }
         }
     }
 

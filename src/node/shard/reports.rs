@@ -4,15 +4,17 @@
 //! So every owner keeps a copy. Without one the write would run again, after a worker has taken its
 //! member or a client has deleted its key.
 
-use netdb_core::clock::{DotSet, NodeId};
+use std::collections::BTreeMap;
+
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::shared_key_of;
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Asker, ForwardId, PeerMessage, Reply, Review};
+use netdb_replication::{Asker, Call, ForwardId, PeerMessage, Reply, Review, View};
+use netdb_store::Partition;
 
 use super::push_batch::PushBatch;
 use super::recent::RecentWrites;
-use super::task::Task;
 
 /// The longest reply that the owners keep. Replies of plain writes are counts.
 const REPORTED_BYTES_MAX: usize = 1_024;
@@ -21,6 +23,26 @@ struct KeptReport {
     asker: NodeId,
     forward: ForwardId,
     reply: Box<Reply>,
+}
+
+/// One run of a forwarded write.
+pub(crate) struct ReportedRun<'a> {
+    pub(crate) reply: &'a Reply,
+    /// The last write of the run. A reply that was corrected to "nothing deleted" does not name it.
+    pub(crate) dot: Option<Dot>,
+}
+
+impl<'a> ReportedRun<'a> {
+    pub(crate) fn of(reply: &'a Reply) -> Self {
+        let dot = reply.dot();
+        Self { reply, dot }
+    }
+
+    /// Whether a copy has the write, and all earlier writes of its actor. If the copy lacks an earlier write,
+    /// that write may be repeated, and the later write must then be repeated after it.
+    pub(crate) fn is_in(&self, copy: Option<&Partition>) -> bool {
+        (copy.zip(self.dot)).is_some_and(|(copy, dot)| copy.clock().base(dot.actor) >= dot.n)
+    }
 }
 
 /// The latest reports of each owner, for one shard. The write of a forgotten report runs again.
@@ -33,19 +55,19 @@ pub(crate) struct KeptReports {
 
 impl KeptReports {
     /// Tells the asker and the other owners that this node has run a write, if the asker may withdraw it.
-    pub(crate) fn report(&mut self, task: &mut Task<'_>, reply: &Reply) {
-        let Some(Asker { node, forward }) = task.asker.filter(|of| of.forward.epoch.is_some())
-        else {
+    /// A reply that the referee has corrected is reported again (R94).
+    pub(crate) fn report(&mut self, call: &mut Call<'_>, view: &View, asker: Asker, reply: &Reply) {
+        let Asker { node, forward } = asker;
+        if forward.epoch.is_none() {
             return;
-        };
+        }
         let copy = || Box::new(reply.clone());
-        task.call.send(node, PeerMessage::Ran(forward, copy()));
+        call.send(node, PeerMessage::Ran(forward, copy()));
         if reply.bytes() <= REPORTED_BYTES_MAX {
-            for peer in &task.group().near().reachable_owners {
-                task.call
-                    .send(*peer, PeerMessage::RanFor(node, forward, copy()));
+            for peer in &view.group(forward.partition).near().reachable_owners {
+                call.send(*peer, PeerMessage::RanFor(node, forward, copy()));
             }
-            self.add(task.call.now().mono, task.view.me, node, forward, copy());
+            self.add(call.now().mono, view.me, node, forward, copy());
         }
     }
 
@@ -68,20 +90,24 @@ impl KeptReports {
         );
     }
 
-    /// The reply of a run of a write, whichever attempt `forward` names. A write may have run several
-    /// times: this is the first run that `is_here`, or else the first of all.
+    /// A run of a write, whichever attempt `forward` names. A write may have run several times: this is the
+    /// first run that the `copy` has, or else the first of all.
     pub(crate) fn find(
         &self,
         asker: NodeId,
         forward: ForwardId,
-        is_here: impl Fn(&Reply) -> bool,
-    ) -> Option<Box<Reply>> {
-        let runs = self
-            .reports
-            .iter()
-            .filter(|one| (one.asker, one.forward.id) == (asker, forward.id));
-        let best = runs.min_by_key(|one| (!is_here(&one.reply), one.forward.epoch))?;
-        Some(best.reply.clone())
+        copy: Option<&Partition>,
+    ) -> Option<ReportedRun<'_>> {
+        let mut runs = BTreeMap::new();
+        for one in self.reports.iter() {
+            if (one.asker, one.forward.id) == (asker, forward.id) {
+                let mut run = ReportedRun::of(&one.reply);
+                let earlier = runs.remove(&one.forward.epoch);
+                run.dot = run.dot.or(earlier.and_then(|of: ReportedRun<'_>| of.dot));
+                runs.insert(one.forward.epoch, run);
+            }
+        }
+        runs.into_values().min_by_key(|run| !run.is_in(copy))
     }
 
     /// Whether an owner has run an earlier attempt of a forwarded write.

@@ -186,6 +186,47 @@ fn a_withdrawn_write_goes_to_the_owner_that_has_it() {
     play("holder", sharded(), story).expect("it holds");
 }
 
+/// The asker once stayed with the owner that had stood in for the primary. When that owner failed, its
+/// report of a `DEL` said 1, although the referee had counted another `DEL` first.
+#[test]
+fn an_asker_must_return_to_the_primary() {
+    let profiles = with(InjectedFault::KeepChosenOwner, sharded());
+    notices(RUNS_ONCE, profiles, |world| {
+        let [primary, second, _, outsider] = world.warm_up_sharded()?;
+        world.step(Fault::Cut(Some((primary, outsider))));
+        world.command(outsider, Set(2))?;
+        world.step(Fault::Cut(None));
+        world.pass(15_000)?;
+        assert_eq!(world.pool_owners(0)[0], primary);
+        world.command(outsider, Set(3))?;
+        expect_first_run(world, primary, second)
+    });
+}
+
+#[test]
+fn an_owner_must_report_a_corrected_reply() {
+    let profiles = with(InjectedFault::KeepFirstReport, sharded());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, second, _, outsider] = world.warm_up_sharded()?;
+        world.step(Fault::Cut(Some((primary, outsider))));
+        world.command(outsider, Set(2))?;
+        world.step(Fault::Cut(None));
+        world.pass(5_000)?;
+        world.command(outsider, Set(3))?;
+        world.net.leak = Some(Leak(Some(second), |message| {
+            matches!(message, PeerMessage::Forwarded(..))
+        }));
+        world.plan.profile.has_strikes = true;
+        let checked = world.pool.checked;
+        world.send_to_pool(0, &[(outsider, Del), (primary, Del)]);
+        world.pass(20)?;
+        world.strike(second, Strike::Kill, Duration::from_secs(5));
+        world.pass(1_500)?;
+        assert_eq!(world.pool.checked, checked + 2, "a command was excused");
+        Ok(())
+    });
+}
+
 /// The client must get its reply, and a `survivor` must have only the write that the `owner` has made.
 fn expect_first_run(world: &mut World, owner: usize, survivor: usize) -> Played {
     let first_owner = world.nodes[owner].id;

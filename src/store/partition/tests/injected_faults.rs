@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 116] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 118] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -136,6 +136,8 @@ impl InjectedFault {
         (Self::PersistWhenSwept, "N124", "R90"),
         (Self::CountAcrossExpiry, "N125", "R91"),
         (Self::SweepStaleCopies, "N126", "R92"),
+        (Self::KeepChosenOwner, "N127", "R93"),
+        (Self::KeepFirstReport, "N128", "R94"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

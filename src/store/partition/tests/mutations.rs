@@ -108,6 +108,8 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
         | InjectedFault::SweepStaleCopies
+        | InjectedFault::KeepChosenOwner
+        | InjectedFault::KeepFirstReport
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
