@@ -69,9 +69,13 @@ impl DotLog {
         })
     }
 
-    /// Whether the frontier of a push's key has a write that the push does not include. A write
+    /// Whether the frontier of a push's key may have a write that the push does not include. A write
     /// whose own push has not arrived yet is ordered after this push, and does not count.
     pub(crate) fn has_unseen_by(&self, push: &Push) -> bool {
+        // While a push waited, its writer may have got the concurrent write, and the log has dropped that.
+        if (push.context.iter()).any(|(actor, n)| n < self.floor.get(actor)) {
+            return true;
+        }
         self.rows.iter().any(|(&actor, line)| {
             let is_unseen = |n| !push.context.contains(Dot { actor, n });
             // The lookup of a key indexes all log rows of the actor, so it is skipped if the push

@@ -74,6 +74,19 @@ pub(super) fn n10_below_the_floor_a_delta_is_no_answer() {
     assert_eq!(b.values("k0"), ["a1"]);
 }
 
+/// The referee once took a push for the only write of its row, because the log had dropped the
+/// concurrent deletion while the push waited for its predecessor.
+#[test]
+fn a_late_push_overlaps_with_a_write_that_the_log_has_dropped() {
+    let (mut referee, mut writer, _) = abc();
+    writer.take(&referee.put("k0", "first"));
+    referee.delete("k0");
+    let late = writer.put("k0", "second");
+    referee.partition.collect(&BTreeSet::new());
+    let arrival = referee.partition.note_arrival(&late);
+    assert!(matches!(arrival, crate::PushArrival::Overlapping(_)));
+}
+
 /// The log is only in memory: after a restart all older dots are below the floor.
 #[test]
 pub(super) fn n10_a_restart_raises_the_floor() {
