@@ -33,6 +33,10 @@ const MESSAGE_BYTES: usize = 1024 * 1024;
 /// the primary for the reply itself.
 const LOG_WAIT: Duration = Duration::from_secs(1);
 
+/// After this time a node without a copy asks the owners to watch a primary that leaves a decision
+/// unanswered. Idle owners would notice the failure only when the link closes, a second later.
+const ALERT_AFTER: Duration = Duration::from_secs(1);
+
 /// The round trips of a failover: to give the primary up, to vote twice, to gather and to commit.
 const FAILOVER_TRIPS: u32 = RESENDING_TRIPS + 6;
 
@@ -271,16 +275,20 @@ impl OpenProposals {
 
     /// On a node without a current copy, a plain write may be a decision only so that it runs once. It must
     /// not wait until the links of a failed primary close, so the owners are asked to watch their primary (R63).
+    /// Other decisions wait longer, because a short stall of the primary is not worth an election.
     pub(crate) fn alert_owners(&mut self, context: &mut StepContext<'_>, group: GroupId) {
         let is_late = |ask: &OpenProposal| context.has_passed(context.beat(), ask.came);
         let mut late = self.open.values().take_while(|ask| is_late(ask));
         let is_plain = |request: &Request| {
             request.is_plain_write() && !request.counts() && !request.rewrites()
         };
+        let is_overdue = |ask: &OpenProposal| {
+            !context.is_insider && context.has_passed(ALERT_AFTER * context.slowness, ask.came)
+        };
         // A primary that reaches this node and no other owner goes on answering reminders.
         let has_passed = |since| context.has_passed(context.beat(), since);
         if has_passed(self.alerted)
-            && late.any(|ask| is_plain(&ask.proposal.request))
+            && late.any(|ask| is_plain(&ask.proposal.request) || is_overdue(ask))
             && (has_passed(self.served) || context.replica.has_warnings())
             && !context.breaks(InjectedFault::AwaitClosedLink)
         {

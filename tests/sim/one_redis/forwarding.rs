@@ -19,7 +19,7 @@ use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault};
 use crate::world::World;
 use crate::world::group::within_group;
-use crate::world::net::Leak;
+use crate::world::net::{LINK_DEADLINE, Leak};
 use crate::world::strikes::Strike;
 
 #[test]
@@ -310,6 +310,23 @@ fn a_push_must_not_wait_until_the_link_of_a_frozen_primary_closes() {
             play("failed-primary", sharded(), story).expect("it holds");
         }
     }
+}
+
+/// The idle owners once noticed the failure only when the link closed, and the decision took 2.6 s.
+#[test]
+fn a_decision_through_a_node_without_a_copy_outruns_the_closing_of_a_link() {
+    let story = |world: &mut World| {
+        let [primary, .., outsider] = world.warm_up_sharded()?;
+        world.plan.profile.has_strikes = true;
+        world.strike(primary, Strike::Pause, Duration::from_secs(5));
+        let began = world.now;
+        world.command(outsider, Incr)?;
+        if world.now - began >= LINK_DEADLINE {
+            world.fail(PROMPT, format!("INCR took {:?}", world.now - began));
+        }
+        world.pass(100)
+    };
+    play("outsider-decision", sharded(), story).expect("it holds");
 }
 
 /// The owner that woke once ran the write under a permit of its asker's next process.
