@@ -250,4 +250,6 @@ pub enum InjectedFault {
     KeepChosenOwner,
     /// N128: an owner does not report that the referee has corrected the reply to a forwarded write (R94).
     KeepFirstReport,
+    /// N129: the referee stays silent while the settling of a conflict waits for a late owner (R95).
+    SettleAfterWriter,
 }

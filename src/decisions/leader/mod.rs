@@ -458,6 +458,7 @@ impl Leadership {
                     applied: None,
                     confirmed: None,
                     overlaps: Vec::new(),
+                    prolonged: Instant::ZERO,
                 }),
                 None if !may_be_gone => return true,
                 _ if proposal.request.may_repeat() => return true,

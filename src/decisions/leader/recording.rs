@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::machine::Instant;
 use netdb_replication::{Durability, EntryPayload, LoggedDecision, ProposalResult, Reply};
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
@@ -133,6 +134,7 @@ impl Leadership {
             applied: None,
             confirmed: None,
             overlaps: Vec::new(),
+            prolonged: Instant::ZERO,
         });
         decision.reply = is_logged.then_some(reply);
         open.bytes += bytes + reply_bytes;

@@ -23,7 +23,8 @@ use crate::log::GroupRaft;
 
 /// The pause between two messages that tell a writer to go on waiting. A writer takes a referee that is
 /// silent for longer than [`LATE_AFTER`] for failed, and acknowledges its write without it.
-const SETTLING_PAUSE: Duration = LATE_AFTER.checked_div(3).expect("a divisor above zero");
+pub(super) const SETTLING_PAUSE: Duration =
+    LATE_AFTER.checked_div(3).expect("a divisor above zero");
 
 /// The plain writes that the primary has compared with its decisions.
 #[derive(Default)]

@@ -17,6 +17,7 @@ use netdb_replication::{
 };
 use netdb_store::InjectedFault;
 
+use super::referee::SETTLING_PAUSE;
 use super::time_for_pending;
 use super::told::{ToldWrites, is_covered_by_leases};
 use crate::context::StepContext;
@@ -45,6 +46,8 @@ pub(crate) struct Release {
     pub(crate) confirmed: Option<(usize, Instant)>,
     /// The plain writes whose conflicts the decision settles. Such a decision has no client.
     pub(crate) overlaps: Vec<Overlap>,
+    /// When the writers of those were last told to wait.
+    pub(crate) prolonged: Instant,
 }
 
 /// The releases, and results that are still to be sent.
@@ -62,7 +65,7 @@ impl Releases {
         self.waiting.insert(at, release);
     }
 
-    /// Has plain writes confirmed when the decision with this index and ticket is visible.
+    /// Has plain writes confirmed when the decision with this index and ticket is visible, or overdue.
     pub(crate) fn add_overlaps(&mut self, index: u64, ticket: Ticket, overlaps: Vec<Overlap>) {
         self.add(Release {
             index,
@@ -74,6 +77,7 @@ impl Releases {
             applied: None,
             confirmed: None,
             overlaps,
+            prolonged: Instant::ZERO,
         });
     }
 
@@ -156,7 +160,18 @@ impl Releases {
             };
             last_fate = Some(((one.index, one.level), is_visible));
             let awaits_owners = confirmed < needed && waited < timeout;
-            if awaits_owners || !is_visible && waited < timeout + UNSEEN_MAX {
+            // A writer gives up a silent referee, and would then answer without the referee's count (R95).
+            let has_writers =
+                !one.overlaps.is_empty() && !context.breaks(InjectedFault::SettleAfterWriter);
+            let is_due = has_writers && decision.is_overdue;
+            if !is_due && (awaits_owners || !is_visible && waited < timeout + UNSEEN_MAX) {
+                if has_writers
+                    && waited >= SETTLING_PAUSE
+                    && context.every(SETTLING_PAUSE, &mut one.prolonged)
+                {
+                    (one.overlaps.iter())
+                        .for_each(|of| replica.prolong_overlap(context.call(), of));
+                }
                 kept.push(one);
                 continue;
             }

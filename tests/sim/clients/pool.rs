@@ -70,6 +70,7 @@ pub enum Command {
     PushInScript,
     Length,
     SetField(i64),
+    SetFieldNx(i64),
     GetField,
 }
 
@@ -83,7 +84,9 @@ impl Command {
             Self::PushIfExists if state.is_none() => (Some(0), None),
             Self::SetField(value) => (yes(state.is_none()), Some(value)),
             Self::Set(value) => (None, Some(value)),
-            Self::SetNx(value) => (yes(state.is_none()), state.or(Some(value))),
+            Self::SetNx(value) | Self::SetFieldNx(value) => {
+                (yes(state.is_none()), state.or(Some(value)))
+            }
             Self::GetSet(value) => (state, Some(value)),
             Self::Del | Self::Remove => (yes(state.is_some()), None),
             Self::Incr | Self::Push | Self::PushIfExists | Self::PushInScript => {
@@ -104,7 +107,12 @@ impl Command {
     pub fn is_decision(self) -> bool {
         matches!(
             self,
-            Self::SetNx(_) | Self::GetSet(_) | Self::Incr | Self::PushIfExists | Self::PushInScript
+            Self::SetNx(_)
+                | Self::SetFieldNx(_)
+                | Self::GetSet(_)
+                | Self::Incr
+                | Self::PushIfExists
+                | Self::PushInScript
         )
     }
 
@@ -141,8 +149,13 @@ impl Command {
                 let ask = CollectionRead::Values { elements };
                 return Request::Ask { key, kind, ask };
             }
-            Self::SetField(value) => {
-                let (elements, only) = (vec![(member, text(value))], PutMode::All);
+            Self::SetField(value) | Self::SetFieldNx(value) => {
+                let only = if self.is_decision() {
+                    PutMode::Absent
+                } else {
+                    PutMode::All
+                };
+                let elements = vec![(member, text(value))];
                 let (kind, alter) = (
                     CollectionKind::Hash,
                     CollectionWrite::Put { elements, only },
@@ -267,11 +280,18 @@ impl Client {
     fn commands(&self, value: i64) -> Vec<Command> {
         use Command::{
             Add, Del, Expire, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushIfExists,
-            PushInScript, Remove, Set, SetField, SetNx,
+            PushInScript, Remove, Set, SetField, SetFieldNx, SetNx,
         };
         match self.has_set.then_some(self.key % 3) {
             Some(0) => vec![IsMember, Add, Add, Remove, Del],
-            Some(1) => vec![GetField, GetField, SetField(value), SetField(value), Del],
+            Some(1) => vec![
+                GetField,
+                GetField,
+                SetField(value),
+                SetField(value),
+                SetFieldNx(value),
+                Del,
+            ],
             Some(_) => vec![Length, Push, Push, Push, PushIfExists, PushInScript, Del],
             None => vec![
                 Get,

@@ -493,6 +493,29 @@ fn a_conflict_must_wait_for_a_long_script() {
     });
 }
 
+/// One owner confirms pushes, but gets no entry of the log.
+#[test]
+fn a_writer_must_get_its_count_although_an_owner_lacks_the_settling() {
+    let profile = Profile {
+        has_strikes: true,
+        ..quiet()
+    };
+    let profiles = with(InjectedFault::SettleAfterWriter, profile);
+    notices(INVARIANT, profiles, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        world.command(node, Del)?;
+        world.net.leak = Some(Leak(Some(other), |message| {
+            matches!(message, PeerMessage::Group(_))
+        }));
+        world.send_to_pool(0, &[(primary, Command::SetFieldNx(1))]);
+        world.run_until(world.now + Duration::from_micros(100))?;
+        world.send_to_pool(0, &[(primary, Command::SetField(2))]);
+        world.pass(900)?;
+        assert!(!world.is_pool_client_waiting(0));
+        Ok(())
+    });
+}
+
 #[test]
 fn a_delta_must_wait_for_the_pushes_of_its_writes() {
     let profiles = with(InjectedFault::OvertakePushes, quiet());

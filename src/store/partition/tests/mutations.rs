@@ -110,6 +110,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::SweepStaleCopies
         | InjectedFault::KeepChosenOwner
         | InjectedFault::KeepFirstReport
+        | InjectedFault::SettleAfterWriter
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce
