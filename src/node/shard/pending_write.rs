@@ -312,8 +312,13 @@ pub(super) fn is_visible(
     if let Some(KeptWrite::Push(.., review)) = &write.kept {
         let is_awaited = |id: &NodeId| *id != view.me && !wait.has_answer_of(*id);
         // Even a referee that is excused orders the write, as long as it answers in time.
-        let referee = (view.referee(write.partition)).filter(is_awaited);
-        if *review != Review::None && !is_overdue && referee.is_some_and(|id| leases.is_timely(id))
+        // The link to the primary may be down only while a stream is replaced.
+        let primary = (view.preference(write.partition).first().copied())
+            .filter(|_| view.decides_nearby(write.partition));
+        let mut referees = view.referee(write.partition).into_iter().chain(primary);
+        if *review != Review::None
+            && !is_overdue
+            && referees.any(|id| is_awaited(&id) && leases.is_timely(id))
         {
             return false;
         }

@@ -598,6 +598,31 @@ fn a_writer_must_ignore_the_count_of_a_replaced_primary() {
     });
 }
 
+/// A primary that has just been excused needs no lease to end, and the writer once answered in the moment
+/// in which it had no stream.
+#[test]
+fn a_writer_waits_for_its_count_while_a_stream_is_replaced() {
+    let story = |world: &mut World| {
+        let [primary, node, _] = world.warm_up()?;
+        world.net.leak = Some(Leak(Some(primary), |message| {
+            matches!(message, PeerMessage::Pushed(..))
+        }));
+        world.command(node, Set(2))?;
+        world.plan.profile.has_strikes = true;
+        world.net.late_pushes_to = Some((node, Duration::from_millis(30)));
+        world.send_to_pool(0, &[(primary, Del)]);
+        world.pass(10)?;
+        world.send_to_pool(0, &[(node, Del)]);
+        world.pass(50)?;
+        world.net.leak = None;
+        world.strike(node, Strike::Reset, Duration::ZERO);
+        world.pass(900)?;
+        assert!(!world.is_pool_client_waiting(0));
+        Ok(())
+    };
+    play("replaced-stream", quiet(), story).expect("it holds");
+}
+
 /// The referee's confirmations are lost with a stream, so the writer sends its push again.
 #[test]
 fn a_push_that_is_sent_again_must_get_its_first_count() {
