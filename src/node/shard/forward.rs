@@ -577,7 +577,10 @@ impl Forwards {
         let owner = if role.needs_primary() {
             untried.clone().next()
         } else {
-            let usable = untried.filter(|id| !self.leases.avoids(partition, *id));
+            // A push to a list cannot be withdrawn from a late owner, and the copy here will do.
+            let late = route.serves.then(|| self.leases.late()).unwrap_or_default();
+            let usable =
+                untried.filter(|id| !self.leases.avoids(partition, *id) && !late.contains(id));
             let must_stay = |id| {
                 route.better == Some(id) || self.waiting_of(partition).any(|one| one.to == Some(id))
             };
