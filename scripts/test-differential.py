@@ -20,7 +20,7 @@ from harness.cluster import Cluster
 from harness.nodes import stop_all
 from harness.ports import free_port
 from harness.processes import Failure, new_folder, run_main
-from harness.resp import Client, Refused
+from harness.resp import Client, comparable
 from harness.servers import redis_command, start_server
 
 COMMANDS_PER_ROUND = 400
@@ -191,13 +191,6 @@ class Arguments:
         return RESTORE
 
 
-def plain(reply):
-    """Of an error only the code counts."""
-    if isinstance(reply, Refused):
-        return "-" + str(reply).split()[0]
-    return list(map(plain, reply)) if isinstance(reply, list) else reply
-
-
 def content(client, key):
     kind, expiry = client.all([("TYPE", key), ("PEXPIRETIME", key)])
     elements = client(*CONTENTS[kind].replace(" K", f" {key}").split())
@@ -205,7 +198,7 @@ def content(client, key):
         elements = sorted(zip(elements[::2], elements[1::2]))
         elements += client("HPEXPIRETIME", key, "FIELDS", len(elements), *(name for name, _ in elements))
     if kind == b"stream":
-        elements += plain(client.pipeline([("XPENDING", key, "g")]))
+        elements += comparable(client.pipeline([("XPENDING", key, "g")]))
     return kind, expiry, elements
 
 
@@ -227,7 +220,7 @@ def run_round(nodes, redis, arguments, history):
             name, commands = arguments.dice.choice(list(clients)), arguments.step()
             lines = (f"{' '.join(f'{word!s:.20}' for word in words[:8])} ({len(words)} words)" for words in commands)
             history.append(f"{name}: {'; '.join(lines)}")
-            theirs, ours = plain(redis.pipeline(commands)), plain(clients[name].pipeline(commands))
+            theirs, ours = comparable(redis.pipeline(commands)), comparable(clients[name].pipeline(commands))
             # HPEXPIREAT has another reply for a time that has passed, as it may have on a busy machine.
             if commands[0][0] != "HPEXPIREAT" or commands[0][2] > time.time() * 1000:
                 compare("the last reply", ours, theirs, history)

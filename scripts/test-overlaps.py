@@ -27,7 +27,7 @@ from itertools import combinations_with_replacement, count, permutations, produc
 
 from harness.cluster import Cluster
 from harness.processes import new_folder, run_main, wait_until
-from harness.resp import Client, Refused, encoded
+from harness.resp import Client, comparable, encoded
 
 # K is the key, L is a second key with the same tag, and V is a value that differs between the two commands.
 OF_ANY_TYPE = [
@@ -95,13 +95,6 @@ def words(command, tag, value=""):
     return [names.get(word, word) for word in command.split()]
 
 
-def plain(reply):
-    """A reply that can be compared and counted. Of an error only the code counts."""
-    if isinstance(reply, Refused):
-        return "-" + str(reply).split()[0]
-    return tuple(map(plain, reply)) if isinstance(reply, list) else reply
-
-
 def data(client, tags):
     """For each tag, the value of both keys and their expiry in thousands of seconds."""
     keys = [(tag, name) for tag in tags for name in "KL"]
@@ -111,7 +104,7 @@ def data(client, tags):
     states = []
     for kind, value, expiry in zip(kinds, client.pipeline(reads), expiries):
         value = sorted(zip(value[::2], value[1::2])) if kind == "hash" else value
-        states.append(None if kind == "none" else (plain(value), round(expiry / 1000)))
+        states.append(None if kind == "none" else (comparable(value), round(expiry / 1000)))
     return list(zip(states[::2], states[1::2]))
 
 
@@ -131,7 +124,7 @@ def orders(client, before, pair):
     replies = []
     for tag, step in zip(tags, (1, -1)):
         commands = [words(command, tag, value) for command, value in zip(pair, "xy")]
-        replies.append(plain([client.pipeline([command])[0] for command in commands[::step]][::step]))
+        replies.append(comparable([client.pipeline([command])[0] for command in commands[::step]][::step]))
     # The items of two pushes may stand in either order, whatever lengths the replies have.
     combine = product if all(command.split()[0] in PUSHES for command in pair) else zip
     return set(combine(replies, data(client, tags)))
@@ -145,7 +138,7 @@ def overlaps(clients, before, pair, rounds):
         sends = list(zip(route, pair, "xy"))
         for client, command, value in sends[:: 1 if tag // len(clients) % 2 else -1]:
             client.send(*words(command, tag, value))
-        replies.append(plain([client.read() for client in route]))
+        replies.append(comparable([client.read() for client in route]))
     shown = zip(*(data(client, tags) for client in clients))
     return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
 
@@ -157,7 +150,7 @@ def beside_script(clients, others, before, pair):
     first.send(*words(pair[0], tag, "x"))
     time.sleep(0.01)
     second.send(*words(pair[1], tag, "y"))
-    return [(plain([first.read(), second.read()]), data(clients[0], [tag])[0])]
+    return [(comparable([first.read(), second.read()]), data(clients[0], [tag])[0])]
 
 
 def pairs_of(commands):

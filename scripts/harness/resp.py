@@ -24,6 +24,13 @@ def encoded(command: Command) -> bytes:
     return b"*%d\r\n%b" % (len(words), b"".join(b"$%d\r\n%b\r\n" % (len(word), word) for word in words))
 
 
+def comparable(reply: object) -> object:
+    """A reply that can be compared and counted. Of an error only the code counts."""
+    if isinstance(reply, Refused):
+        return "-" + str(reply).split()[0]
+    return tuple(map(comparable, reply)) if isinstance(reply, list) else reply
+
+
 def errors(reply: object) -> Iterator[Refused]:
     """All errors in a reply, at any depth."""
     if isinstance(reply, Refused):
