@@ -258,7 +258,8 @@ def counters(cluster):
 
 def measure_idle(cleanup, sizes, program):
     """For each size, the mean rates of a node. The clusters idle side by side."""
-    clusters = [Cluster(cleanup, new_folder(cleanup, "idle"), size, program=program).found(at_once=True) for size in sizes]
+    # Nodes join one by one, because two cores cannot serve sixty full copies that all join at once.
+    clusters = [Cluster(cleanup, new_folder(cleanup, "idle"), size, program=program).found() for size in sizes]
     for cluster in clusters:
         for node, port in cluster.ports.items():
             ask(port, f"SET k{node} v", f"GET k{node}")
