@@ -56,10 +56,15 @@ impl Plan {
         for partition in after.keyspace().all() {
             let (old, new) = (before.current(partition), after.target(partition));
             let (gains, losses) = (only(new, old), only(old, new));
-            plan.count(old, |tally| &mut tally.before);
-            plan.count(new, |tally| &mut tally.after);
-            plan.count(&gains, |tally| &mut tally.gains);
-            plan.count(&losses, |tally| &mut tally.losses);
+            let mut count = |owners: &[NodeId], figure: fn(&mut Tally) -> &mut u32| {
+                for owner in owners {
+                    *figure(plan.nodes.entry(*owner).or_default()) += 1;
+                }
+            };
+            count(old, |tally| &mut tally.before);
+            count(new, |tally| &mut tally.after);
+            count(&gains, |tally| &mut tally.gains);
+            count(&losses, |tally| &mut tally.losses);
             if !gains.is_empty() || !losses.is_empty() {
                 plan.moves.push(Move {
                     partition,
@@ -69,12 +74,6 @@ impl Plan {
             }
         }
         plan
-    }
-
-    fn count(&mut self, owners: &[NodeId], figure: fn(&mut Tally) -> &mut u32) {
-        for owner in owners {
-            *figure(self.nodes.entry(*owner).or_default()) += 1;
-        }
     }
 
     /// Number of copies that the change makes.

@@ -146,11 +146,10 @@ impl Releases {
             let count = others.iter().filter(has_it).count();
             let (confirmed, needed) = (count + usize::from(is_counted), owners.needed(one.level));
             one.confirmed.take_if(|(before, _)| *before != count);
-            let decision = Confirmed {
-                by: &|id| others.iter().filter(has_it).any(|(of, ..)| *of == id),
-                at: one.confirmed.get_or_insert((count, context.now.mono)).1,
-                is_overdue: waited >= LATE_AFTER + delay + time_for_pending(raft),
-            };
+            let by = &|id| others.iter().filter(has_it).any(|(of, ..)| *of == id);
+            let at = one.confirmed.get_or_insert((count, context.now.mono)).1;
+            let is_overdue = waited >= LATE_AFTER + delay + time_for_pending(raft);
+            let decision = Confirmed { by, at, is_overdue };
             // The decisions of one entry and level become visible together.
             let is_visible = match last_fate {
                 Some((of, is_visible)) if of == (one.index, one.level) => is_visible,
@@ -160,18 +159,8 @@ impl Releases {
             };
             last_fate = Some(((one.index, one.level), is_visible));
             let awaits_owners = confirmed < needed && waited < timeout;
-            // A writer gives up a silent referee, and would then answer without the referee's count (R95).
-            let has_writers =
-                !one.overlaps.is_empty() && !context.breaks(InjectedFault::SettleAfterWriter);
-            let is_due = has_writers && decision.is_overdue;
-            if !is_due && (awaits_owners || !is_visible && waited < timeout + UNSEEN_MAX) {
-                if has_writers
-                    && waited >= SETTLING_PAUSE
-                    && context.every(SETTLING_PAUSE, &mut one.prolonged)
-                {
-                    (one.overlaps.iter())
-                        .for_each(|of| replica.prolong_overlap(context.call(), of));
-                }
+            let is_unseen = !is_visible && waited < timeout + UNSEEN_MAX;
+            if (awaits_owners || is_unseen) && may_wait(&mut one, context, is_overdue) {
                 kept.push(one);
                 continue;
             }
@@ -242,4 +231,19 @@ impl Releases {
             }
         }
     }
+}
+
+/// Whether a decision may go on waiting for owners. A writer gives up a silent referee and would
+/// answer without its count, so writers are told to wait, and are confirmed at last (R95).
+fn may_wait(release: &mut Release, context: &mut StepContext<'_>, is_overdue: bool) -> bool {
+    if release.overlaps.is_empty() || context.breaks(InjectedFault::SettleAfterWriter) {
+        return true;
+    }
+    let is_slow = (release.applied).is_some_and(|at| context.has_passed(SETTLING_PAUSE, at));
+    if is_slow && !is_overdue && context.every(SETTLING_PAUSE, &mut release.prolonged) {
+        for overlap in &release.overlaps {
+            context.replica.prolong_overlap(context.call(), overlap);
+        }
+    }
+    !is_overdue
 }
