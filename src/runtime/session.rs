@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, OnceLock, Weak};
 
 use hashbrown::HashTable;
@@ -28,6 +28,10 @@ pub const PAST_WRITERS_MAX: usize = 4_096;
 /// Bytes of one entry: partition, actor and number, plus the free room of the hash table.
 const WRITER_BYTES: usize = 40;
 
+/// A pending partition is stored as its number plus one, or else as one of these two.
+const NO_PARTITION: u32 = 0;
+const SEVERAL_PARTITIONS: u32 = u32::MAX;
+
 /// What one client has written and read.
 #[derive(Debug, Default)]
 pub struct CausalSession {
@@ -42,6 +46,8 @@ pub struct CausalSession {
     author: AtomicU64,
     /// Whether a write still waits for other owners, while later commands go on.
     has_pending_write: AtomicBool,
+    /// In a sharded cluster, the partition of such writes other than pushes: see [`NO_PARTITION`].
+    pending_partition: AtomicU32,
     /// Whether such a write was forwarded to an owner.
     has_forwarded_write: AtomicBool,
     /// Whether a read waits for other owners.
@@ -132,6 +138,22 @@ impl CausalSession {
         self.has_pending_write.load(Relaxed)
     }
 
+    /// Notes a pending write of a sharded cluster, which may be the data of a job.
+    pub(crate) fn note_pending_partition(&self, partition: PartitionId) {
+        let (own, before) = (
+            u32::from(partition.0) + 1,
+            self.pending_partition.load(Relaxed),
+        );
+        let is_only = before == NO_PARTITION || before == own;
+        (self.pending_partition).store(if is_only { own } else { SEVERAL_PARTITIONS }, Relaxed);
+    }
+
+    /// Whether such a write is pending outside of a partition, or anywhere.
+    pub fn has_pending_outside(&self, partition: Option<PartitionId>) -> bool {
+        let pending = self.pending_partition.load(Relaxed);
+        pending != NO_PARTITION && partition.is_none_or(|id| pending != u32::from(id.0) + 1)
+    }
+
     /// Notes a request of a connection that other owners answer, or help to answer.
     pub(crate) fn note_forwarded(&self, request: &Request) {
         if !self.reads_input.load(Relaxed) {
@@ -171,6 +193,7 @@ impl CausalSession {
     /// Notes that all requests so far have their replies.
     pub fn settled(&self) {
         self.has_pending_write.store(false, Relaxed);
+        self.pending_partition.store(NO_PARTITION, Relaxed);
         self.arrival.settled();
         if self.has_forwarded_write() || self.has_pending_read() {
             self.has_forwarded_write.store(false, Relaxed);

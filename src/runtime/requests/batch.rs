@@ -392,6 +392,7 @@ impl<'a> RequestBatch<'a> {
         let authorship = author.map(|author| Authorship::of(Some(author)));
         let arrived = session.and_then(|session| self.shared_arrival(session, access));
         self.shards.set_arrival(self.bundle.unzip().0.or(arrived));
+        let may_be_job_data = access == Access::Write && !request.pushes();
         let reply = self.pass(partition, request, wants_primary, consistency, waiter);
         drop(authorship);
         let effects = self.effects.get(before..).unwrap_or_default();
@@ -400,6 +401,9 @@ impl<'a> RequestBatch<'a> {
             .any(|effect| self.defers(effect, partition, needs_primary));
         if let Some(session) = session.filter(|_| reply.is_none()) {
             note_waiting(session, access, effects);
+            if may_be_job_data && self.requests.is_sharded() {
+                session.note_pending_partition(partition);
+            }
             if let Some(arrival) = session.arrival().filter(|_| is_deferred && !needs_primary) {
                 arrival.note_held();
             }

@@ -56,7 +56,7 @@ use tokio::time::{Instant, timeout};
 use crate::execute::writes;
 use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Meter};
-use crate::primary::pipeline::may_overtake_forwarded;
+use crate::primary::pipeline::may_overtake;
 use crate::pubsub::mailbox::Mail;
 use crate::spec::{CommandFlags, Context, Session, await_disk};
 use crate::state::{Registration, ServerState};
@@ -787,7 +787,7 @@ fn wait_before(
         Some(Rest::Paused(scope))
     } else if waits_to_send(context, decoded) {
         Some(Rest::Sends)
-    } else if matches!(decoded, Decoded::Command(words) if may_overtake_forwarded(context, words))
+    } else if matches!(decoded, Decoded::Command(words) if may_overtake(context, words))
         || !replies.take_room(context)
     {
         Some(Rest::MayHaveMore)
@@ -808,8 +808,8 @@ fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
     }
     let is_crowded = context.node.links().are_crowded();
     // A subscriber must find the earlier writes of this connection through any node.
-    let may_overtake = context.session.causal_session.has_pending_write();
-    let (true, Decoded::Command(command)) = (is_crowded || may_overtake, decoded) else {
+    let has_write = context.session.causal_session.has_pending_write();
+    let (true, Decoded::Command(command)) = (is_crowded || has_write, decoded) else {
         return false;
     };
     let waits = |commands: &[Vec<Bytes>]| {

@@ -258,9 +258,48 @@ fn counts_locally(context: &Context<'_>) -> bool {
     context.node.requests().counter_mode(session) == CounterMode::Local
 }
 
-/// Whether a command could take effect before an earlier request of its connection, which this node has
-/// forwarded to an owner. Such a command waits for the earlier replies.
-pub(crate) fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -> bool {
+/// Whether a command could take effect before an earlier request of its connection that must come first.
+/// Such a command waits for the earlier replies.
+pub(crate) fn may_overtake(context: &Context<'_>, command: &[Bytes]) -> bool {
+    may_overtake_job_data(context, command) || may_overtake_forwarded(context, command)
+}
+
+/// Whether a command may add a job to a list or a stream, while an earlier write to another partition is
+/// pending. Other owners have that write, so a worker could get the job and miss its data.
+fn may_overtake_job_data(context: &Context<'_>, command: &[Bytes]) -> bool {
+    let (session, transaction) = (
+        &context.session.causal_session,
+        &context.session.transaction,
+    );
+    if !session.has_pending_outside(None) {
+        return false;
+    }
+    let adds_job = |command: &[Bytes]| {
+        let row = context.table.row_of(command);
+        row.filter(|row| row.accepts(command.len()))
+            .is_some_and(|row| {
+                let is_queue =
+                    matches!(row.group, "list" | "stream") && row.is(CommandFlags::WRITE);
+                let is_apart =
+                    |key| session.has_pending_outside(Some(partition_of(context, Some(key))));
+                (is_queue || row.group == "scripting")
+                    && (stored_keys(context, row, &Args::new(command.to_vec())).iter())
+                        .any(is_apart)
+            })
+    };
+    if transaction.is_queueing() {
+        context
+            .table
+            .row_of(command)
+            .is_some_and(|row| row.name == "exec")
+            && transaction.waiting().iter().any(|queued| adds_job(queued))
+    } else {
+        adds_job(command)
+    }
+}
+
+/// Whether a command could take effect before a request that this node has forwarded to an owner.
+fn may_overtake_forwarded(context: &Context<'_>, command: &[Bytes]) -> bool {
     let session = &context.session.causal_session;
     let has_write = session.has_forwarded_write();
     let row = (has_write || session.has_pending_read()).then(|| context.table.row_of(command));

@@ -42,7 +42,7 @@ use crate::execute::{answer, run, show_exec};
 use crate::failure::Failure;
 use crate::monitoring::{Called, Meter};
 use crate::outcome::{Outcome, Wait};
-use crate::primary::pipeline::may_overtake_forwarded;
+use crate::primary::pipeline::may_overtake;
 use crate::spec::{Args, CommandTable, Context, Session};
 
 /// A long batch is divided when this many of its commands wait for other nodes: as many as in a
@@ -208,7 +208,7 @@ fn execute_all(context: &mut Context<'_>, is_answered: bool, replies: &mut Repli
             .and_then(|batch| batch.commands().first());
         if replies.is_blocked()
             || crowds
-            || next.is_some_and(|next| may_overtake_forwarded(context, next))
+            || next.is_some_and(|next| may_overtake(context, next))
             || context.session.transaction.is_long() && is_ahead()
         {
             context.release();

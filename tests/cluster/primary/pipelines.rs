@@ -229,6 +229,53 @@ fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
     );
 }
 
+/// The push once ran on the asked node while the write before it waited for a frozen owner.
+#[test]
+fn a_job_does_not_overtake_its_data_in_a_sharded_cluster() {
+    let mut cluster = Cluster::new();
+    cluster.more = words(&["--replicas=3", "--partitions=8"]);
+    for _ in 0..4 {
+        cluster.add();
+    }
+    cluster.await_whole();
+    await_partition_groups(&cluster.nodes, 3);
+    let (_, of_data) = owners(&cluster.nodes[0], "data");
+    let named = |name: &String| {
+        cluster
+            .nodes
+            .iter()
+            .find(|node| node.name == *name)
+            .unwrap()
+    };
+    let asked = (cluster.nodes.iter())
+        .find(|node| !of_data.contains(&node.name))
+        .unwrap();
+    let is_local = |key: &String| owners(asked, key).1.contains(&asked.name);
+    let queue = (0..100)
+        .map(|n| format!("queue {n}"))
+        .find(is_local)
+        .unwrap();
+    asked.put("data", "old");
+    named(&of_data[0]).signal("STOP");
+    thread::scope(|scope| {
+        let job = [
+            words(&["SET", "data", "new"]),
+            words(&["RPUSH", &queue, "job"]),
+        ];
+        let mut connection = asked.connect();
+        let producer = scope.spawn(move || connection.call_all(&job));
+        eventually("the job is there", LATER, || {
+            same(asked.try_call(&["LLEN", &queue])?, Value::Integer(1))
+        });
+        assert_eq!(named(&of_data[1]).get("data"), Ok(Some("new".to_owned())));
+        assert_eq!(
+            producer.join().unwrap(),
+            Ok(vec![Value::ok(), Value::Integer(1)])
+        );
+    });
+    named(&of_data[0]).signal("CONT");
+}
+
 /// Such a read first asks the other owners, and once showed the writes behind it.
 #[test]
 fn a_quorum_read_shows_no_later_write_of_its_pipeline() {
