@@ -91,6 +91,11 @@ impl AntiEntropy {
                 break;
             }
         }
+        // However long a removal and those before it take, progress is no timeout.
+        for mut shard in copies.each_shard().filter(|_| has_more) {
+            let shard = &mut *shard;
+            shard.removals.prolong(now, &mut shard.quorums);
+        }
         // Work that must wait is found again by the next round of housekeeping.
         timer.set(has_more.then(|| now + PAUSE));
     }
@@ -130,7 +135,6 @@ fn take_piece(
     } = shard;
     let partition = partitions.get_mut(&id).ok_or(StoreError::Rebuilding(id))?;
     let taken = partition.take_in(call.now().wall_ms)?;
-    removals.range_shrunk(call, quorums, id);
     Ok(match taken {
         TakenIn::Nothing => (None, Some(Pulled::All(nothing))),
         TakenIn::Some => (sync.arriving_from(id).or(removals.pulled_from(id)), None),

@@ -117,11 +117,11 @@ impl RangeRemovals {
         })
     }
 
-    /// Some rows of a range were removed. However long all of them take, that is no timeout.
-    pub(crate) fn range_shrunk(&self, call: &Call<'_>, quorums: &mut Quorums, id: PartitionId) {
-        for (confirmation, _) in self.removing.get(&id).into_iter().flatten() {
+    /// Begins the timeouts anew of this node's clients that wait for a removal.
+    pub(crate) fn prolong(&self, now: Instant, quorums: &mut Quorums) {
+        for (confirmation, _) in self.removing.values().flatten() {
             if let Confirmation::Own { id, .. } = confirmation {
-                quorums.prolong(call.now().mono, *id);
+                quorums.prolong(now, *id);
             }
         }
     }

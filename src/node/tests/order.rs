@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::object::CollectionKind;
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_store::engine::Memory;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
@@ -158,6 +158,31 @@ fn a_deletion_has_time_while_it_removes_rows() {
         nodes.tick(1_500);
     }
     assert_eq!(nodes.replies, [(0, Reply::Cleared(true))]);
+}
+
+/// On an overloaded node, a deletion once timed out while other partitions had their turns.
+#[test]
+fn a_deletion_has_time_while_other_partitions_remove_rows() {
+    let mut params = params(id(0));
+    (params.keyspace, params.options.range_rows_min) = (Keyspace::by_hash(256, 0), 100);
+    params.options.keyspace = params.keyspace;
+    let engine = remembering(Memory::new(), &[id(0)]);
+    let node = Node::open(&params, &engine, SmallRng::seed_from_u64(0), at(0)).unwrap();
+    let mut nodes = TestCluster::of([node], ());
+    let keys = Vec::from_iter((0..100).map(|n| Bytes::from(n.to_string())));
+    for key in keys.iter().cycle().take(2 * keys.len()) {
+        let Request::Alter { kind, alter, .. } = push(500) else {
+            unreachable!("a push alters a list");
+        };
+        let key = key.clone();
+        nodes.submit(0, Request::Alter { key, kind, alter }, ALONE);
+    }
+    for key in keys.clone() {
+        assert_eq!(nodes.submit(0, Request::Clear { key }, ALONE), None);
+    }
+    (0..100).for_each(|_| nodes.tick(100));
+    let failed = (nodes.replies.iter()).find(|(_, reply)| *reply != Reply::Cleared(true));
+    assert_eq!((failed, nodes.replies.len()), (None, keys.len()));
 }
 
 /// The next owner lacked the key, so the deletion found nothing, and the key stayed.
