@@ -7,7 +7,9 @@ use netdb_resp::Value;
 
 use crate::support::client::{fields, text};
 use crate::support::cuttable::Cuttable;
-use crate::support::reshard::{await_group, await_partition_groups, owners, settled_cluster};
+use crate::support::reshard::{
+    await_group, await_partition_groups, owner_fields, owners, settled_cluster,
+};
 use crate::support::{Cluster, LATER, SOON, call, eventually, same};
 
 fn words(line: &[&str]) -> Vec<String> {
@@ -239,24 +241,20 @@ fn a_job_does_not_overtake_its_data_in_a_sharded_cluster() {
     }
     cluster.await_whole();
     await_partition_groups(&cluster.nodes, 3);
-    let (_, of_data) = owners(&cluster.nodes[0], "data");
-    let named = |name: &String| {
-        cluster
-            .nodes
-            .iter()
-            .find(|node| node.name == *name)
-            .unwrap()
+    let (_, mut of_data) = owner_fields(&cluster.nodes[0], "data");
+    of_data.sort_by_key(|owner| owner["decides"] != "1");
+    let mut nodes = Vec::from_iter(&cluster.nodes);
+    nodes.sort_by_key(|node| of_data.iter().position(|owner| owner["name"] == node.name));
+    let [asked, primary, other, _] = nodes[..] else {
+        unreachable!("four nodes");
     };
-    let asked = (cluster.nodes.iter())
-        .find(|node| !of_data.contains(&node.name))
-        .unwrap();
     let is_local = |key: &String| owners(asked, key).1.contains(&asked.name);
     let queue = (0..100)
         .map(|n| format!("queue {n}"))
         .find(is_local)
         .unwrap();
     asked.put("data", "old");
-    named(&of_data[0]).signal("STOP");
+    primary.signal("STOP");
     thread::scope(|scope| {
         let job = [
             words(&["SET", "data", "new"]),
@@ -267,13 +265,13 @@ fn a_job_does_not_overtake_its_data_in_a_sharded_cluster() {
         eventually("the job is there", LATER, || {
             same(asked.try_call(&["LLEN", &queue])?, Value::Integer(1))
         });
-        assert_eq!(named(&of_data[1]).get("data"), Ok(Some("new".to_owned())));
+        assert_eq!(other.get("data"), Ok(Some("new".to_owned())));
         assert_eq!(
             producer.join().unwrap(),
             Ok(vec![Value::ok(), Value::Integer(1)])
         );
     });
-    named(&of_data[0]).signal("CONT");
+    primary.signal("CONT");
 }
 
 /// Such a read first asks the other owners, and once showed the writes behind it.
