@@ -43,11 +43,17 @@ impl AntiEntropy {
         }
         let may_add = !copies.gate().is_closed();
         let (mut has_more, mut pieces) = (false, 0);
-        for at in timer.round(copies.shards().len()) {
+        // Under an overload, hidden rows pile up. A removal that a client waits for must not queue behind them.
+        let round = |only_awaited| {
+            timer
+                .round(copies.shards().len())
+                .map(move |at| (at, only_awaited))
+        };
+        for (at, only_awaited) in round(true).chain(round(false)) {
             let (shard, mut after) = (&copies.shards()[at], None);
             loop {
                 // The lock is released between two pieces, so that clients are served.
-                let next = next_to_take_in(&shard.lock(), after, may_add);
+                let next = next_to_take_in(&shard.lock(), after, may_add, only_awaited);
                 let Some(id) = next else {
                     break;
                 };
@@ -107,10 +113,12 @@ fn next_to_take_in(
     shard: &Shard,
     after: Option<PartitionId>,
     may_add: bool,
+    only_awaited: bool,
 ) -> Option<PartitionId> {
     let next = shard.partitions().find(|copy| {
         Some(copy.id()) > after
             && copy.rows().has_arrivals()
+            && (!only_awaited || shard.removals.is_awaited(copy.id()))
             && (may_add || !copy.rows().is_taking_in())
     });
     next.map(Partition::id)

@@ -117,6 +117,11 @@ impl RangeRemovals {
         })
     }
 
+    /// Whether a client or a further range waits for the removal in a partition.
+    pub(crate) fn is_awaited(&self, id: PartitionId) -> bool {
+        self.removing.contains_key(&id) || self.early.contains_key(&id)
+    }
+
     /// Begins the timeouts anew of this node's clients that wait for a removal.
     pub(crate) fn prolong(&self, now: Instant, quorums: &mut Quorums) {
         for (confirmation, _) in self.removing.values().flatten() {
