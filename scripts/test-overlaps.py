@@ -118,9 +118,9 @@ def prepared(clients, before, number):
     return tags
 
 
-def orders(client, before, pair):
+def orders(clients, before, pair):
     """The replies and the data after each of the two orders."""
-    tags = prepared([client], before, 2)
+    tags, client = prepared(clients, before, 2), clients[0]
     replies = []
     for tag, step in zip(tags, (1, -1)):
         commands = [words(command, tag, value) for command, value in zip(pair, "xy")]
@@ -172,23 +172,23 @@ def expiring(name):
     return f"{existing}; EXPIRE K 9000", commands + ["EXPIRE K 4000 LT", "EXPIRE K 12000 GT"]
 
 
-def check_other_types(client, names, run):
+def check_other_types(clients, names, run):
     """Checks `DEL K L` beside a RENAME, where L has another type than K."""
     wrong = 0
     for one, other in permutations(names, 2):
         before = f"{TYPES[one][0]}; {TYPES[other][0].replace(' K ', ' L ')}"
         pair = ("DEL K L", "RENAME K L")
-        right = orders(client, before, pair)
+        right = orders(clients, before, pair)
         wrong += sum(end not in right for end in run(before, pair))
     print(f"{wrong} deletions beside a RENAME to another type fit no order")
     return wrong
 
 
-def check_pairs(client, types, what, pairs, run):
+def check_pairs(clients, types, what, pairs, run):
     wrong = total = 0
     for existing, commands in types:
         for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K", existing + EXPIRE_NOW)):
-            right = orders(client, before, pair)
+            right = orders(clients, before, pair)
             for end, times in Counter(run(before, pair)).items():
                 total += times
                 if end not in right:
@@ -281,13 +281,13 @@ def main():
         cluster.steady_primary()
         clients, others = (
             [cleanup.enter_context(Client(node.client_port, decode=True)) for node in cluster.nodes.values()] for _ in range(2))
-        check = partial(check_pairs, clients[0], [TYPES[name] for name in options.type])
+        check = partial(check_pairs, clients, [TYPES[name] for name in options.type])
         wrong = check("overlapping pairs", pairs_of, partial(overlaps, clients, rounds=options.rounds))
-        wrong += check_pairs(clients[0], map(expiring, options.type), "changes of expiry",
+        wrong += check_pairs(clients, map(expiring, options.type), "changes of expiry",
                              partial(product, ["EXPIRE K 2000", "PERSIST K"]), partial(overlaps, clients, rounds=options.rounds))
-        wrong += check_other_types(clients[0], options.type, partial(overlaps, clients, rounds=options.rounds))
+        wrong += check_other_types(clients, options.type, partial(overlaps, clients, rounds=options.rounds))
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
-        wrong += check_pairs(clients[0], [large(name) for name in options.type if name in FILLERS],
+        wrong += check_pairs(clients, [large(name) for name in options.type if name in FILLERS],
                              "deletions of large keys", partial(product, ["DEL K", "SET K V"]), partial(overlaps, clients, rounds=1))
         wrong += check_counts(clients + others, options.rounds)
         return int(wrong + check_parts(clients, options.rounds) + check_pipelines(cluster, clients, options.rounds) > 0)
