@@ -46,10 +46,10 @@ pub struct CausalSession {
     author: AtomicU64,
     /// Whether a write still waits for other owners, while later commands go on.
     has_pending_write: AtomicBool,
-    /// In a sharded cluster, the partition of such writes other than pushes: see [`NO_PARTITION`].
-    pending_partition: AtomicU32,
     /// Whether such a write was forwarded to an owner.
     has_forwarded_write: AtomicBool,
+    /// In a sharded cluster, the partition of the pending writes other than pushes: see [`NO_PARTITION`].
+    pending_partition: AtomicU32,
     /// Whether a read waits for other owners.
     has_pending_read: AtomicBool,
     pending_keys: Mutex<PendingKeys>,
@@ -148,7 +148,7 @@ impl CausalSession {
         (self.pending_partition).store(if is_only { own } else { SEVERAL_PARTITIONS }, Relaxed);
     }
 
-    /// Whether such a write is pending outside of a partition, or anywhere.
+    /// Whether a write that may be the data of a job is pending outside of `partition`; without one, anywhere.
     pub fn has_pending_outside(&self, partition: Option<PartitionId>) -> bool {
         let pending = self.pending_partition.load(Relaxed);
         pending != NO_PARTITION && partition.is_none_or(|id| pending != u32::from(id.0) + 1)

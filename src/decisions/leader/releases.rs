@@ -46,7 +46,7 @@ pub(crate) struct Release {
     pub(crate) confirmed: Option<(usize, Instant)>,
     /// The plain writes whose conflicts the decision settles. Such a decision has no client.
     pub(crate) overlaps: Vec<Overlap>,
-    /// When the writers of those were last told to wait.
+    /// When the writers of `overlaps` were last told to wait.
     pub(crate) prolonged: Instant,
 }
 

@@ -108,7 +108,8 @@ impl AntiEntropy {
 }
 
 /// The next partition after `after` that has something to install or to remove. Without
-/// `may_add`, only partitions with something to remove count.
+/// `may_add`, only partitions with something to remove count; with `only_awaited`, only those for whose
+/// removal somebody waits.
 fn next_to_take_in(
     shard: &Shard,
     after: Option<PartitionId>,

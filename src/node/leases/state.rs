@@ -552,8 +552,10 @@ impl LeaseState {
             ..Circumstances::default()
         };
         let mut all = vec![usual; usize::from(self.view.placement.keyspace().partitions)];
-        let mut mark = |id: PartitionId, mark: fn(&mut Circumstances)| {
-            all.get_mut(usize::from(id.0)).map(mark);
+        let mut mark = |id: PartitionId, change: fn(&mut Circumstances)| {
+            if let Some(circumstances) = all.get_mut(usize::from(id.0)) {
+                change(circumstances);
+            }
         };
         for id in self.lacking().flat_map(|(_, writes)| writes.keys()) {
             mark(*id, |of| of.lacks_writes = true);
@@ -595,7 +597,7 @@ impl LeaseState {
                 is_isolated,
             };
         }
-        // The latest time that `count` givers have reached.
+        // The latest time that `count` givers have reached. Without isolation no count is zero.
         let mut times = Vec::with_capacity(givers.len());
         let mut by = |count: usize, until: &dyn Fn(&Giver) -> Option<Instant>| {
             times.clear();

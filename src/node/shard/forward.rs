@@ -578,7 +578,11 @@ impl Forwards {
             untried.clone().next()
         } else {
             // A push to a list cannot be withdrawn from a late owner, and the copy here will do.
-            let late = route.serves.then(|| self.leases.late()).unwrap_or_default();
+            let late = if route.serves {
+                self.leases.late()
+            } else {
+                BTreeSet::new()
+            };
             let usable =
                 untried.filter(|id| !self.leases.avoids(partition, *id) && !late.contains(id));
             let must_stay = |id| {
