@@ -189,10 +189,8 @@ fn a_script_that_moves_to_a_thread_takes_effect_once() {
     assert_eq!(counted.sum::<u64>(), 3);
 }
 
-/// A node without a copy forwards plain writes, and makes pushes decisions. There the command after the
-/// deletion of a large key once took effect between the steps of that deletion.
-#[test]
-fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
+/// Four nodes with three replicas, so each key has one node without a copy.
+fn sharded_cluster() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.more = words(&["--replicas=3", "--partitions=8"]);
     for _ in 0..4 {
@@ -200,6 +198,14 @@ fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
     }
     cluster.await_whole();
     await_partition_groups(&cluster.nodes, 3);
+    cluster
+}
+
+/// A node without a copy forwards plain writes, and makes pushes decisions. There the command after the
+/// deletion of a large key once took effect between the steps of that deletion.
+#[test]
+fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
+    let cluster = sharded_cluster();
     let items = Vec::from_iter((0..700).map(|item| item.to_string()));
     let mut commands = vec![words(&["SET", "k", "old"]), words(&["DEL", "k"])];
     commands.extend(items[..100].iter().map(|item| words(&["RPUSH", "k", item])));
@@ -234,13 +240,7 @@ fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
 /// The push once ran on the asked node while the write before it waited for a frozen owner.
 #[test]
 fn a_job_does_not_overtake_its_data_in_a_sharded_cluster() {
-    let mut cluster = Cluster::new();
-    cluster.more = words(&["--replicas=3", "--partitions=8"]);
-    for _ in 0..4 {
-        cluster.add();
-    }
-    cluster.await_whole();
-    await_partition_groups(&cluster.nodes, 3);
+    let cluster = sharded_cluster();
     let (_, mut of_data) = owner_fields(&cluster.nodes[0], "data");
     of_data.sort_by_key(|owner| owner["decides"] != "1");
     let mut nodes = Vec::from_iter(&cluster.nodes);

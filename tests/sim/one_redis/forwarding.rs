@@ -186,16 +186,23 @@ fn a_withdrawn_write_goes_to_the_owner_that_has_it() {
     play("holder", sharded(), story).expect("it holds");
 }
 
+/// Cuts the link between the node without a copy and the primary for one write, which goes to the second
+/// owner. Returns the owners, and last the node without a copy.
+fn turn_from_the_primary(world: &mut World) -> Result<[usize; 4], crate::Failure> {
+    let nodes @ [primary, .., outsider] = world.warm_up_sharded()?;
+    world.step(Fault::Cut(Some((primary, outsider))));
+    world.command(outsider, Set(2))?;
+    world.step(Fault::Cut(None));
+    Ok(nodes)
+}
+
 /// The asker once stayed with the owner that had stood in for the primary. When that owner failed, its
 /// report of a `DEL` said 1, although the referee had counted another `DEL` first.
 #[test]
 fn an_asker_must_return_to_the_primary() {
     let profiles = with(InjectedFault::KeepChosenOwner, sharded());
     notices(RUNS_ONCE, profiles, |world| {
-        let [primary, second, _, outsider] = world.warm_up_sharded()?;
-        world.step(Fault::Cut(Some((primary, outsider))));
-        world.command(outsider, Set(2))?;
-        world.step(Fault::Cut(None));
+        let [primary, second, _, outsider] = turn_from_the_primary(world)?;
         world.pass(15_000)?;
         assert_eq!(world.pool_owners(0)[0], primary);
         world.command(outsider, Set(3))?;
@@ -207,10 +214,7 @@ fn an_asker_must_return_to_the_primary() {
 fn an_owner_must_report_a_corrected_reply() {
     let profiles = with(InjectedFault::KeepFirstReport, sharded());
     notices(INVARIANT, profiles, |world| {
-        let [primary, second, _, outsider] = world.warm_up_sharded()?;
-        world.step(Fault::Cut(Some((primary, outsider))));
-        world.command(outsider, Set(2))?;
-        world.step(Fault::Cut(None));
+        let [primary, second, _, outsider] = turn_from_the_primary(world)?;
         world.pass(5_000)?;
         world.command(outsider, Set(3))?;
         world.net.leak = Some(Leak(Some(second), |message| {
