@@ -512,15 +512,14 @@ impl<'a> RequestBatch<'a> {
     }
 
     /// Whether a decision is expected to delete elements. That may take several steps, so later commands
-    /// must wait. If this node cannot tell what the key holds, the answer is yes only for a plain write,
-    /// which must not fail for having become a decision.
+    /// must wait. They also do if this node cannot tell what the key holds.
     fn will_clear(&mut self, request: &Request) -> bool {
         let Some(key) = request.key().filter(|_| request.clears()) else {
             return false;
         };
         let partition = self.requests.keyspace().partition_of(key);
         let contents = self.contents(partition, key);
-        contents.map_or(self.decides_writes, |contents| contents.elements > 0)
+        contents.is_none_or(|contents| contents.elements > 0)
     }
 
     /// Whether a bundle must end. None of its rows is confirmed before its end, and the deletion of one key

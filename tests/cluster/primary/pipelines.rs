@@ -228,9 +228,15 @@ fn a_pipeline_keeps_its_order_through_any_node_of_a_sharded_cluster() {
     let mut add = words(&["SADD", "k"]);
     add.extend((2..17_002).map(|member| member.to_string()));
     let replace = words(&["SET", "k", "v", "XX"]);
-    let commands = [add.clone(), words(&["EXPIRE", "k", "0"]), add, replace];
+    let commands = [
+        add.clone(),
+        words(&["EXPIRE", "k", "0"]),
+        add,
+        replace,
+        words(&["APPEND", "k", "w"]),
+    ];
     let mut expected = [17_000, 1, 17_000].map(Value::Integer).to_vec();
-    expected.push(Value::ok());
+    expected.extend([Value::ok(), Value::Integer(2)]);
     assert_eq!(
         outsider.unwrap().connect().call_all(&commands),
         Ok(expected)
