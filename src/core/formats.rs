@@ -24,19 +24,19 @@ pub struct Format {
     pub newest: u64,
 }
 
-/// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 18, or to
-/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory whose journals it would take for torn.
+/// A node's data directory: `store/FORMAT`. Opening a directory raises it to format 20, or to
+/// [`DIRECTORY_SLOTS`]. So no earlier program opens a directory that it would take for damaged.
 pub const DIRECTORY: Format = Format {
     oldest: 4,
     newest: DIRECTORY_SLOTS,
-    ..only("data directory", 18)
+    ..only("data directory", 20)
 };
 
 /// The format of a data directory whose keys are placed by slots.
-pub const DIRECTORY_SLOTS: u64 = 19;
+pub const DIRECTORY_SLOTS: u64 = 21;
 
 /// The earlier formats of a directory whose keys are placed by slots.
-pub const DIRECTORY_SLOTS_EARLIER: [u64; 6] = [7, 9, 11, 13, 15, 17];
+pub const DIRECTORY_SLOTS_EARLIER: [u64; 7] = [7, 9, 11, 13, 15, 17, 19];
 
 /// A record in the database of a data directory, or in a file beside it. The totals of a partition
 /// have format 7, with the weights of its data. Format 6 has other weights, and 1 to 5 have none. A
@@ -69,8 +69,9 @@ pub const BACKUP_SETTINGS: u64 = 8;
 /// The format with both settings and slots.
 pub const BACKUP_SETTINGS_SLOTS: u64 = 9;
 
-/// What a string with pages adds to the format of its backup: 6 to 9 become 10 to 13.
-pub const BACKUP_PAGES_RAISE: u64 = 4;
+/// What a string with pages adds to the format of its backup: 6 to 9 become 14 to 17. In the formats
+/// 10 to 13, all pages [grow with their offset](crate::object::PagedHead::has_growing_pages).
+pub const BACKUP_PAGES_RAISE: u64 = 8;
 
 /// The payloads of `DUMP` that are not in the format of Redis.
 pub const DUMP: Format = only("payload of DUMP", 1);

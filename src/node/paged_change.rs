@@ -7,8 +7,7 @@ use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use netdb_core::object::{
-    BitField, BitStep, PAGED_KEY_BYTES_MAX, PagedHead, UNPAGED_BYTES_MAX, Version, page_around,
-    pages_of,
+    BitField, BitStep, PAGED_BYTES_MAX, PAGED_KEY_BYTES_MAX, PagedHead, UNPAGED_BYTES_MAX, Version,
 };
 use netdb_replication::{Change, Changed, RowLimits};
 use netdb_store::{Partition, StoreError, StringPages, Write};
@@ -97,8 +96,8 @@ impl<'a> PagedChange<'a> {
     }
 
     /// The writes of the change for which this was begun, and its result.
-    pub(crate) fn plan(mut self, change: &Change, limits: RowLimits) -> Planned<Changed> {
-        limits.check_value(self.length)?;
+    pub(crate) fn plan(mut self, change: &Change) -> Planned<Changed> {
+        RowLimits::of(PAGED_BYTES_MAX).check_value(self.length)?;
         let mut found = Vec::new();
         match change {
             Change::Append { tail } => self.write(self.head.length as usize, tail)?,
@@ -141,7 +140,7 @@ impl<'a> PagedChange<'a> {
         };
         let mut window = Vec::with_capacity(field.reach());
         for offset in start..step.field.reach() {
-            let page = page_around(offset).start;
+            let page = self.head.page_around(offset).start;
             window.push(self.page(page)?.0.get(offset - page).copied().unwrap_or(0));
         }
         let found = field.read(&window);
@@ -153,7 +152,7 @@ impl<'a> PagedChange<'a> {
     }
 
     fn write(&mut self, mut offset: usize, mut bytes: &[u8]) -> Result<(), StoreError> {
-        for bounds in pages_of(offset..offset + bytes.len()) {
+        for bounds in self.head.pages_of(offset..offset + bytes.len()) {
             let (new, rest) = bytes.split_at(bytes.len().min(bounds.end - offset));
             let (page, is_changed) = self.page(bounds.start)?;
             let within = offset - bounds.start..offset - bounds.start + new.len();
@@ -175,13 +174,20 @@ impl<'a> PagedChange<'a> {
             None => self.stored.page(start)?,
         };
         // After concurrent changes, a page may reach beyond the length in the head that has won.
-        let end = page_around(start).end.min(self.head.length as usize);
+        let end = self
+            .head
+            .page_around(start)
+            .end
+            .min(self.head.length as usize);
         let kept = bytes.len().min(end.saturating_sub(start));
         Ok(vacant.insert((bytes[..kept].to_vec(), false)))
     }
 
     pub(crate) fn into_writes(mut self) -> Result<Writes, StoreError> {
-        for bounds in pages_of(0..self.undivided.as_ref().map_or(0, Bytes::len)) {
+        for bounds in self
+            .head
+            .pages_of(0..self.undivided.as_ref().map_or(0, Bytes::len))
+        {
             let (page, is_changed) = self.page(bounds.start)?;
             *is_changed = page.iter().any(|byte| *byte != 0);
         }
@@ -218,8 +224,9 @@ fn first_head(copy: &Partition, current: Option<&Version>) -> PagedHead {
     let actor = copy.actor();
     let last_dot = [actor.node.0, actor.incarnation, copy.clock().base(actor)];
     PagedHead {
-        generation: xxh3_64(last_dot.map(u64::to_le_bytes).as_flattened()),
+        generation: xxh3_64(last_dot.map(u64::to_le_bytes).as_flattened()).max(1),
         is_first: true,
+        has_growing_pages: false,
         length: current.map_or(0, Version::length) as u32,
         ends_at_ms: current.and_then(|version| version.expire_at_ms),
     }

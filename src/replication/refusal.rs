@@ -323,6 +323,7 @@ impl From<&StoreError> for RequestError {
     fn from(error: &StoreError) -> Self {
         match error {
             StoreError::Rebuilding(id) => Self::Rebuilding(id.0),
+            &StoreError::ReadTooLong { length, limit } => Self::ValueTooLong { length, limit },
             StoreError::TooManySiblings(_)
             | StoreError::RowTooLarge(_)
             | StoreError::TooManySums

@@ -1,6 +1,7 @@
 //! How long the names and values of new rows may be, by the node's setting.
 
 use netdb_core::object::{KEY_BYTES_MAX, Name, ROW_NAME_BYTES_MAX, VALUE_BYTES_MAX};
+use netdb_store::{Partition, StringReader};
 
 use crate::refusal::RequestError;
 
@@ -33,6 +34,15 @@ impl RowLimits {
     /// Refuses a value of `length` bytes if that is too long.
     pub fn check_value(self, length: usize) -> Result<(), RequestError> {
         self.check_value_beside(0, length)
+    }
+
+    /// Reads the strings in a value row within these limits. A string with pages may be longer.
+    pub fn strings<'a>(self, copy: &'a Partition, row: &'a [u8]) -> StringReader<'a> {
+        StringReader {
+            copy: copy.rows(),
+            row,
+            bytes_max: self.value,
+        }
     }
 
     /// Refuses a row if its name or its value is too long.

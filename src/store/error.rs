@@ -62,6 +62,14 @@ pub enum StoreError {
     /// The value is too long.
     #[error("value of {0} bytes is too long: at most {VALUE_BYTES_CEILING}")]
     ValueTooLong(usize),
+    /// A read asks for more bytes of a string with pages than one value may have.
+    #[error("a read of {length} bytes is too long: at most {limit}")]
+    ReadTooLong {
+        /// The bytes that were asked for.
+        length: usize,
+        /// The most bytes of one read.
+        limit: usize,
+    },
     /// The counter has no room for the sum of another actor.
     #[error(
         "counter was changed by {SUMS_MAX} different runs of nodes, which is the limit: wait until \

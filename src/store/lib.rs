@@ -42,7 +42,7 @@ pub use injected_fault::InjectedFault;
 pub use key_history::KeyHistory;
 pub use log_store::LogStore;
 pub use order::rows_in_order;
-pub use pages::{StringPages, bytes_of, whole_object, whole_version};
+pub use pages::{StringPages, StringReader};
 #[cfg(any(test, feature = "testing"))]
 pub use partition::replicas;
 pub use partition::{

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use netdb_core::object::{Object, PagedHead, Version, page_row, pages_of, pages_prefix};
+use netdb_core::object::{Object, PagedHead, Version, page_row, pages_prefix};
 
 use crate::error::StoreError;
 use crate::partition::Rows;
@@ -11,6 +11,7 @@ use crate::partition::Rows;
 /// The pages of one string in a copy or a draft.
 pub struct StringPages<'a> {
     copy: &'a Rows,
+    head: PagedHead,
     prefix: Bytes,
 }
 
@@ -18,7 +19,7 @@ impl<'a> StringPages<'a> {
     /// The pages that belong to a head in the value row of this name.
     pub fn of(copy: &'a Rows, row: &[u8], head: PagedHead) -> Self {
         let prefix = pages_prefix(row, head.generation);
-        Self { copy, prefix }
+        Self { copy, head, prefix }
     }
 
     /// The name of the page that begins at this offset.
@@ -37,7 +38,7 @@ impl<'a> StringPages<'a> {
 
     fn read(&self, wanted: Range<usize>) -> Result<Bytes, StoreError> {
         let mut bytes = Vec::with_capacity(wanted.len());
-        for page in pages_of(wanted.clone()) {
+        for page in self.head.pages_of(wanted.clone()) {
             let stored = self.page(page.start)?;
             let skipped = wanted.start.saturating_sub(page.start);
             bytes.extend_from_slice(stored.get(skipped..).unwrap_or_default());
@@ -47,44 +48,54 @@ impl<'a> StringPages<'a> {
     }
 }
 
-/// Some bytes of a version in the value row of this name. They must lie within its length.
-///
-/// # Errors
-/// [`StoreError::Unreadable`].
-pub fn bytes_of(
-    copy: &Rows,
-    row: &[u8],
-    version: &Version,
-    wanted: Range<usize>,
-) -> Result<Bytes, StoreError> {
-    match version.head() {
-        Some(head) => StringPages::of(copy, row, head).read(wanted),
-        None => Ok(version.value.slice(wanted)),
-    }
+/// Reads the strings in one value row, with or without pages.
+#[derive(Clone, Copy)]
+pub struct StringReader<'a> {
+    /// The copy or draft.
+    pub copy: &'a Rows,
+    /// The name of the row.
+    pub row: &'a [u8],
+    /// The most bytes that are put together from pages.
+    pub bytes_max: usize,
 }
 
-/// A version in the value row of this name, with all its bytes in place of a head.
-///
-/// # Errors
-/// [`StoreError::Unreadable`].
-pub fn whole_version(copy: &Rows, row: &[u8], version: Version) -> Result<Version, StoreError> {
-    Ok(match version.head() {
-        Some(_) => version.with_value(bytes_of(copy, row, &version, 0..version.length())?),
-        None => version,
-    })
-}
-
-/// The [object](Rows::object) of a value row, with whole strings in place of the heads that count.
-///
-/// # Errors
-/// [`StoreError::Unreadable`].
-pub fn whole_object(copy: &Rows, row: &[u8]) -> Result<Object, StoreError> {
-    let mut object = copy.object(row)?;
-    if object.versions.heads().next().is_some() {
-        let all = &object.versions;
-        let counted = all.iter().filter(|(_, version)| all.counts(version));
-        let whole = counted.map(|(dot, of)| Ok((dot, whole_version(copy, row, of.clone())?)));
-        object.versions = whole.collect::<Result<_, StoreError>>()?;
+impl StringReader<'_> {
+    /// Some bytes of a version. They must lie within its length.
+    ///
+    /// # Errors
+    /// [`StoreError::Unreadable`], [`StoreError::ReadTooLong`].
+    pub fn bytes(self, version: &Version, wanted: Range<usize>) -> Result<Bytes, StoreError> {
+        let (length, limit) = (wanted.len(), self.bytes_max);
+        match version.head() {
+            Some(_) if length > limit => Err(StoreError::ReadTooLong { length, limit }),
+            Some(head) => StringPages::of(self.copy, self.row, head).read(wanted),
+            None => Ok(version.value.slice(wanted)),
+        }
     }
-    Ok(object)
+
+    /// A version with all its bytes in place of a head.
+    ///
+    /// # Errors
+    /// Those of [`bytes`](Self::bytes).
+    pub fn whole(self, version: Version) -> Result<Version, StoreError> {
+        Ok(match version.head() {
+            Some(_) => version.with_value(self.bytes(&version, 0..version.length())?),
+            None => version,
+        })
+    }
+
+    /// The [object](Rows::object) of the row, with whole strings in place of the heads that count.
+    ///
+    /// # Errors
+    /// Those of [`bytes`](Self::bytes).
+    pub fn object(self) -> Result<Object, StoreError> {
+        let mut object = self.copy.object(self.row)?;
+        if object.versions.heads().next().is_some() {
+            let all = &object.versions;
+            let counted = all.iter().filter(|(_, version)| all.counts(version));
+            let whole = counted.map(|(dot, of)| Ok((dot, self.whole(of.clone())?)));
+            object.versions = whole.collect::<Result<_, StoreError>>()?;
+        }
+        Ok(object)
+    }
 }

@@ -1,6 +1,7 @@
 //! Stories of a cache, with the canaries of its rules.
 
 use bytes::Bytes;
+use netdb_core::clock::MAX_DRIFT_MS;
 use netdb_core::consistency::ConsistencyLevel;
 use netdb_core::eviction::{DataLimits, EvictionPolicy, VictimOrder};
 use netdb_node::replication::{Change, Consistency, Reply, Request};
@@ -183,6 +184,24 @@ fn a_string_with_pages_is_evicted_by_a_decision() -> Played {
     world.lower_limit(LIMIT);
     assert!(world.used() > 100_000);
     world.pass(NOTICED_MS)?;
+    assert_eq!(world.used(), 0);
+    Ok(())
+}
+
+/// The pages that one step leaves would otherwise push out other keys.
+#[test]
+fn all_pages_of_an_evicted_string_go_before_the_next_key() -> Played {
+    let world = &mut stage("many pages", quiet())?;
+    let tail = vec![b'x'; 20 << 20].into();
+    let change = Change::Append { tail };
+    let request = Request::Update {
+        key: key(0),
+        change,
+    };
+    world.request(0, request, ConsistencyLevel::Quorum)?;
+    world.lower_limit(LIMIT);
+    // The sweep of expired keys would take the pages too, but only after the drift that clocks may have.
+    world.pass(MAX_DRIFT_MS / 2)?;
     assert_eq!(world.used(), 0);
     Ok(())
 }

@@ -11,7 +11,7 @@ use super::arriving::unpack;
 use crate::support::{Cluster, Node, finish, netdb};
 
 /// Each key placement with the format that its directory gets, and that of a new backup.
-const PLACEMENTS: [(&str, u8, u8); 2] = [("hash", 18, 6), ("slots", 19, 7)];
+const PLACEMENTS: [(&str, u8, u8); 2] = [("hash", 20, 6), ("slots", 21, 7)];
 
 /// A directory, with a backup of it inside.
 fn sample(placement: &str) -> String {

@@ -1,4 +1,4 @@
-//! A string with pages, in a data directory of format 15 and in a backup of format 11.
+//! A string with pages, in data directories and backups.
 
 use std::fs;
 use std::process::Command;
@@ -9,6 +9,11 @@ use crate::support::{Cluster, Node, SOON, call, netdb, succeeds};
 
 const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/pages");
 
+/// Each sample with the offset of its string's end. `data` has the formats 15 and 11, and `growing` 19 and
+/// 11. `equal` has 21 and 15, in which that offset belongs to another page.
+const ENDS: [(&str, u32); 3] = [("data", 5_000_000), ("growing", END), ("equal", END)];
+const END: u32 = 5_003_000;
+
 fn node(cluster: &Cluster) -> Node {
     let mut node = Node::new("n1", "pages", cluster.directory());
     node.more = ["--partitions", "8"].map(str::to_owned).to_vec();
@@ -17,13 +22,15 @@ fn node(cluster: &Cluster) -> Node {
 
 fn fill(node: &Node) {
     call(node, "SET k begin");
-    call(node, "SETRANGE k 5000000 end");
+    call(node, &format!("SETRANGE k {END} end"));
     call(node, "EXPIREAT k 4102444800");
 }
 
-fn check(node: &Node) {
+fn check(node: &Node, end: u32) {
     assert_eq!(call(node, "GETRANGE k 0 5"), Value::bulk("begin\0"));
-    assert_eq!(call(node, "GETRANGE k 4999999 -1"), Value::bulk("\0end"));
+    call(node, "APPEND k s");
+    let tail = call(node, &format!("GETRANGE k {} -1", end - 1));
+    assert_eq!(tail, Value::bulk("\0ends"));
     assert_eq!(call(node, "EXPIRETIME k"), Value::Integer(4_102_444_800));
     assert_eq!(call(node, "DBSIZE"), Value::Integer(1));
 }
@@ -35,14 +42,20 @@ fn transfer(command: &str, node: &Node, file: &str) {
 
 #[test]
 fn the_samples_are_read() {
+    for (name, end) in ENDS {
+        read_sample(name, end);
+    }
+}
+
+fn read_sample(name: &str, end: u32) {
     let cluster = Cluster::new();
     let mut opened = node(&cluster);
     fs::create_dir_all(opened.data()).unwrap();
     let mut tar = Command::new("tar");
-    tar.args(["-xzf", &format!("{SAMPLES}/data.tar.gz"), "-C"]);
+    tar.args(["-xzf", &format!("{SAMPLES}/{name}.tar.gz"), "-C"]);
     succeeds(tar.arg(opened.data()), SOON);
     opened.start_first();
-    check(&opened);
+    check(&opened, end);
 
     // With another placement of keys, the restore gives all rows new dots.
     for placement in ["slots", "hash"] {
@@ -50,8 +63,8 @@ fn the_samples_are_read() {
         let mut restored = node(&cluster);
         (restored.more).extend(["--key-placement", placement].map(str::to_owned));
         restored.start_first();
-        transfer("restore", &restored, &format!("{SAMPLES}/data.backup"));
-        check(&restored);
+        transfer("restore", &restored, &format!("{SAMPLES}/{name}.backup"));
+        check(&restored, end);
     }
 }
 
@@ -66,7 +79,7 @@ fn only_a_backup_with_pages_gets_a_format_that_earlier_releases_refuse() {
     };
     assert_eq!(format_now("before"), 7);
     fill(&cluster.nodes[0]);
-    assert_eq!(format_now("after"), 11);
+    assert_eq!(format_now("after"), 15);
 }
 
 #[test]
@@ -77,14 +90,14 @@ fn record() {
     node.start_first();
     fill(&node);
     fs::create_dir_all(SAMPLES).unwrap();
-    transfer("backup", &node, &format!("{SAMPLES}/data.backup"));
+    transfer("backup", &node, &format!("{SAMPLES}/equal.backup"));
     node.stop();
     let mut tar = Command::new("tar");
     tar.args([
         "--owner=0",
         "--group=0",
         "-Sczf",
-        &format!("{SAMPLES}/data.tar.gz"),
+        &format!("{SAMPLES}/equal.tar.gz"),
         "-C",
     ]);
     succeeds(tar.arg(node.data()).arg("."), SOON);

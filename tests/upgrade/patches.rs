@@ -1,4 +1,4 @@
-//! Journals with patches of blocks, in data directories of formats 10 to 19. From format 16 on
+//! Journals with patches of blocks, in data directories of formats 10 to 21. From format 16 on
 //! they also have an item in pieces.
 
 use netdb_resp::Value;
@@ -8,7 +8,7 @@ use super::large::{format_of, node, start_from};
 use crate::support::{Cluster, Node};
 
 /// Each key placement with the format that its directory gets.
-const PLACEMENTS: [(&str, u8); 2] = [("hash", 18), ("slots", 19)];
+const PLACEMENTS: [(&str, u8); 2] = [("hash", 20), ("slots", 21)];
 
 fn sample(name: &str) -> String {
     format!(
@@ -33,12 +33,12 @@ fn check(node: &Node, format: u8) {
 #[test]
 fn the_directories_open() {
     for (placement, format) in PLACEMENTS {
-        let numbered = [format - 6, format - 4].map(|written| format!("{placement}-{written}"));
+        let numbered = [format - 8, format - 6].map(|written| format!("{placement}-{written}"));
         for name in numbered.into_iter().chain([placement.to_owned()]) {
             let cluster = Cluster::new();
             check(&start_from(&cluster, placement, &sample(&name)), format);
         }
-        for written in [format - 2, format] {
+        for written in [format - 4, format - 2, format] {
             let (cluster, name) = (Cluster::new(), format!("{placement}-{written}"));
             let node = start_from(&cluster, placement, &sample(&name));
             check(&node, format);

@@ -4,19 +4,18 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use netdb_core::object::positions;
-use netdb_node::change::{OnlyIf, SetExpiry};
-use netdb_node::request::{Reply, Request};
+use netdb_node::change::OnlyIf;
 use netdb_resp::Value;
 use netdb_runtime::aside;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec};
+use netdb_server::spec::{Arg, Args, Context, Keys, Pace, Spec};
 
 use super::fields::BASE;
+use crate::generic::copy::{delete, put_value};
 use crate::options::{is_first_of, meaning};
 use crate::refusal::bail;
 use crate::rows::{ADD, CommandResult, KEY, OVERWRITE, READ, READ_VALUE, START};
-use crate::strings::ranges::value_of;
-use crate::strings::values::setting;
+use crate::strings::slices::{SlicedString, whole_string};
 
 /// Most bytes that are scanned in less than a millisecond. For a longer value, the thread hands its
 /// other tasks to another thread.
@@ -31,7 +30,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, Arg::block("range", &[START, END, UNIT]).optional()])
         .since("2.6.0")
         .summary("Counts the bits of a value that are 1.")
-        .run_in_batch(bitcount),
+        .run(bitcount),
     BASE.command("bitop", ADD)
         .args(&[
             Arg::choice(
@@ -58,7 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         ])
         .since("2.8.7")
         .summary("Finds the first bit of a value that is 1, or 0.")
-        .run_in_batch(bitpos),
+        .run(bitpos),
 ];
 
 /// A part of a value as a client names it. Negative positions count from the end.
@@ -85,12 +84,23 @@ impl BitRange {
         Ok(Self { start, end, unit })
     }
 
-    /// The bit offsets of this range in `value`. A position before the start counts as the start.
-    fn bits(self, value: &[u8]) -> Range<usize> {
-        let length = value.len() * 8 / self.unit;
-        let units = positions(length, self.start, self.end.unwrap_or(-1));
+    /// The bit offsets of this range in a string of `length` bytes. A position before the start counts
+    /// as the start.
+    fn bits(self, length: usize) -> Range<usize> {
+        let units = positions(length * 8 / self.unit, self.start, self.end.unwrap_or(-1));
         units.start * self.unit..units.end * self.unit
     }
+}
+
+/// The bytes that have a range of bits.
+fn bytes_around(bits: &Range<usize>) -> Range<usize> {
+    bits.start / 8..bits.end.div_ceil(8)
+}
+
+/// The part of a range of bits that lies in the slice at `offset`, counted from that slice.
+fn bits_within(bits: &Range<usize>, offset: usize, slice: &[u8]) -> Range<usize> {
+    let within = |bit: usize| bit.saturating_sub(offset * 8).min(slice.len() * 8);
+    within(bits.start)..within(bits.end)
 }
 
 /// Splits a range of bits into the leading bits, the whole bytes, and the trailing bits.
@@ -126,54 +136,57 @@ fn find(value: &[u8], bits: Range<usize>, wanted: bool) -> Option<usize> {
     head.chain(rest).find(|bit| is_set(value, *bit) == wanted)
 }
 
-/// Returns `shape` of a range of a value. Like Redis, it does not check the range of a `missing` key.
-fn read(
-    context: &BatchContext<'_, '_>,
-    key: Bytes,
-    range: Result<BitRange, Failure>,
-    missing: i64,
-    shape: impl FnOnce(&[u8], BitRange) -> Value + Send + 'static,
-) -> Outcome {
-    let submitted = context.submit(Request::Get { key });
-    // The value may be long, so the batch's lock is released before the value is scanned.
-    context.release();
-    Outcome::shaped(submitted, move |reply| match (reply, range) {
-        (Reply::Value(Some(value)), Ok(range)) => {
-            let is_long = range.bits(&value).len() / 8 > QUICK_BYTES_MAX;
-            aside(is_long, || shape(&value, range))
-        }
-        (Reply::Value(Some(_)), Err(failure)) => failure.into(),
-        _ => Value::Integer(missing),
-    })
-}
-
-fn bitcount(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
+/// `BITCOUNT`. Like Redis, it does not check the range of a missing key.
+fn bitcount(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let range = match args.len() {
         3 => Err(Failure::SYNTAX),
         _ => BitRange::parse(args, 2),
     };
-    Ok(read(context, args.take(1), range, 0, |value, range| {
-        Value::number(match range.end {
-            Some(end) if end < range.start && range.start < 0 => 0,
-            _ => count(value, range.bits(value)),
-        })
-    }))
+    let key = args.take(1);
+    context.begin(|worker| async move {
+        let Some(mut string) = SlicedString::open(&worker, key).await? else {
+            return Ok(Value::Integer(0));
+        };
+        let bits = match range? {
+            BitRange {
+                start,
+                end: Some(end),
+                ..
+            } if end < start && start < 0 => 0..0,
+            range => range.bits(string.len()),
+        };
+        let (mut rest, mut ones) = (bytes_around(&bits), 0);
+        while let Some((offset, slice)) = string.next(&mut rest).await? {
+            ones += count(&slice, bits_within(&bits, offset, &slice));
+        }
+        Ok(Value::number(ones))
+    })
 }
 
-fn bitpos(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
+/// `BITPOS`. Like Redis, it does not check the range of a missing key.
+fn bitpos(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let (wanted, missing) = match args.integer(2)? {
         0 => (false, 0),
         1 => (true, -1),
         _ => bail!("ERR The bit argument must be 1 or 0."),
     };
     let (key, range) = (args.take(1), BitRange::parse(args, 3));
-    Ok(read(context, key, range, missing, move |value, range| {
-        let bits = range.bits(value);
+    context.begin(|worker| async move {
+        let Some(mut string) = SlicedString::open(&worker, key).await? else {
+            return Ok(Value::Integer(missing));
+        };
+        let range = range?;
+        let bits = range.bits(string.len());
+        let mut rest = bytes_around(&bits);
+        while let Some((offset, slice)) = string.next(&mut rest).await? {
+            if let Some(found) = find(&slice, bits_within(&bits, offset, &slice), wanted) {
+                return Ok(Value::number(offset * 8 + found));
+            }
+        }
         // Without an end, the value counts as padded with zeros, as in Redis.
         let beyond = (!wanted && range.end.is_none() && !bits.is_empty()).then_some(bits.end);
-        let found = find(value, bits, wanted).or(beyond);
-        found.map_or(Value::Integer(-1), Value::number)
-    }))
+        Ok(beyond.map_or(Value::Integer(-1), Value::number))
+    })
 }
 
 /// `BITOP`. It reads one source after the other, so that few values are in memory at once.
@@ -190,22 +203,18 @@ fn bitop(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         let (mut is_long, mut pace) = (false, Pace::begin());
         for (n, key) in sources.into_iter().enumerate() {
             pace.step_of(n).await;
-            let value = value_of(worker.run_part(Request::Get { key }).await?);
+            worker.memory().resize(combined.bytes())?;
+            let value = whole_string(&worker, key).await?.unwrap_or_default();
             is_long |= value.len() > QUICK_BYTES_MAX;
             aside(is_long, || combined.add(&value));
         }
-        let result = aside(is_long, || combined.finish());
+        let result = Bytes::from(aside(is_long, || combined.finish()).into_boxed_slice());
         let length = result.len();
-        let change = setting(
-            result.into_boxed_slice().into(),
-            SetExpiry::Never,
-            OnlyIf::Always,
-        );
-        let write = match length {
-            0 => Request::Delete { key, context: None },
-            _ => Request::Update { key, change },
-        };
-        worker.run(write).await?;
+        if length == 0 {
+            return delete(&worker, key).await.and(Ok(Value::Integer(0)));
+        }
+        put_value(&worker, key.clone(), result, None, OnlyIf::Always).await?;
+        worker.tell_of(None, "set", &key);
         Ok(Value::number(length))
     })
 }
@@ -265,6 +274,10 @@ struct BitCombination {
 }
 
 impl BitCombination {
+    fn bytes(&self) -> usize {
+        self.result.as_ref().map_or(0, Vec::len) + self.others.len()
+    }
+
     fn add(&mut self, value: &[u8]) {
         let Some(result) = &mut self.result else {
             self.result = Some(value.to_vec());

@@ -1,10 +1,11 @@
 //! Writing content from elsewhere to a key: a copy of another key, or a payload.
 
 use bytes::Bytes;
-use netdb_core::object::CollectionKind;
+use netdb_core::object::{CollectionKind, PAGED_KEY_BYTES_MAX, value_row};
 use netdb_node::change::{Change, Deadline, ExpiryCondition, OnlyIf, SetExpiry};
 use netdb_node::request::{CollectionWrite, OrderedWrite, PutMode, Reply, Request, Side};
 use netdb_resp::Value;
+use netdb_resp::rdb::sparse_slices;
 use netdb_server::failure::Failure;
 use netdb_server::outcome::{count_yes, succeeded};
 use netdb_server::spec::{Pace, Worker};
@@ -37,21 +38,42 @@ pub(super) async fn check_absent(
     }
 }
 
-/// Sets a key's value. Returns false if `only_if` prevented the write.
-pub(super) async fn put_value(
+/// Sets a key's value, in slices if one request cannot carry it. Returns false if `only_if` prevented the write.
+pub(crate) async fn put_value(
     worker: &Worker,
     key: Bytes,
     value: Bytes,
     deadline: Option<Deadline>,
     only_if: OnlyIf,
 ) -> Result<bool, Failure> {
-    let change = setting(
-        value,
-        deadline.map_or(SetExpiry::Never, SetExpiry::from),
-        only_if,
-    );
-    let changed = worker.run_part(Request::Update { key, change }).await?;
-    Ok(!matches!(changed, Reply::Changed(changed) if !changed.done))
+    let limits = worker.node().requests().row_limits();
+    let row = || value_row(worker.namespace().stored_key(key.clone()));
+    let is_sliced = limits.check_value(value.len()).is_err() && row().len() <= PAGED_KEY_BYTES_MAX;
+    let run = |change| {
+        let key = key.clone();
+        worker.run_part(Request::Update { key, change })
+    };
+    if !is_sliced {
+        let ends = deadline.map_or(SetExpiry::Never, SetExpiry::from);
+        return run(setting(value, ends, only_if)).await.map(is_written);
+    }
+    if !is_written(run(setting(Bytes::new(), SetExpiry::Never, only_if)).await?) {
+        return Ok(false);
+    }
+    let mut pace = Pace::begin();
+    for (offset, bytes) in sparse_slices(&value) {
+        pace.step().await;
+        run(Change::Overwrite { offset, bytes }).await?;
+    }
+    // The expiry comes last, because a slice after it would begin a string that never expires.
+    if let Some(deadline) = deadline {
+        run(Change::end(deadline, ExpiryCondition::Any)).await?;
+    }
+    Ok(true)
+}
+
+fn is_written(reply: Reply) -> bool {
+    !matches!(reply, Reply::Changed(changed) if !changed.done)
 }
 
 /// Replaces the content of a key by elements: the first request replaces the old content, the later

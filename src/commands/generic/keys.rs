@@ -11,10 +11,11 @@ use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::object::CollectionKind;
 use netdb_node::change::{Deadline, OnlyIf};
-use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Reply, Request, Stretch};
+use netdb_node::request::{ELEMENTS_MAX, OrderedWrite, Reply, Request, RequestError, Stretch};
 use netdb_resp::Value;
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
+use netdb_server::outcome::succeeded;
 use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
 use rand::RngExt;
 
@@ -28,6 +29,7 @@ use crate::rows::{
     ADD, CREATE, CommandResult, DESTINATION, INSPECT, KEY, OVERWRITE, READ, READ_AND_WRITE,
     READ_FAST, READ_VALUE, REPLACE, SOURCE, TAKE, WRITE, WRITE_FAST, flags,
 };
+use crate::strings::slices::whole_string;
 
 /// `RANDOMKEY` chooses among this many keys after a random hash. Taking only the first would favour
 /// keys with a wide gap before their hash.
@@ -105,8 +107,8 @@ enum Carried {
     Nothing,
     /// Nothing was copied: the target exists, and must not.
     Refused,
-    /// A value was copied; this is the causal context of the source.
-    Value(Arc<VersionVector>),
+    /// A value was copied; this is the causal context of the source, unless it was read in slices.
+    Value(Option<Arc<VersionVector>>),
     /// These elements were copied from this collection.
     Elements(Collection, Vec<Bytes>),
 }
@@ -119,33 +121,41 @@ async fn carry(
     to: &Bytes,
     only_if: OnlyIf,
 ) -> Result<Carried, Failure> {
+    let put = async |value, ends_at_ms: Option<u64>, context| {
+        let deadline = ends_at_ms.map(Deadline::At);
+        let is_put = put_value(writer, to.clone(), value, deadline, only_if).await?;
+        Ok(if is_put {
+            Carried::Value(context)
+        } else {
+            Carried::Refused
+        })
+    };
     let inspect = Request::Inspect { key: from.clone() };
-    if let Reply::Object(object) = worker.read(inspect).await?
+    let inspected = match worker
+        .clone()
+        .reading_one()
+        .begin_part(inspect)
+        .wait()
+        .await
+    {
+        Reply::Failed(RequestError::ValueTooLong { .. }) => None,
+        reply => Some(succeeded(reply)?),
+    };
+    if let Some(Reply::Object(object)) = inspected
         && let Some(version) = object.versions.value_at(worker.node().wall_ms())
     {
-        let (value, ends_at_ms) = (version.value, version.expire_at_ms);
-        return Ok(
-            if put_value(
-                writer,
-                to.clone(),
-                value,
-                ends_at_ms.map(Deadline::At),
-                only_if,
-            )
-            .await?
-            {
-                Carried::Value(Arc::new(object.context))
-            } else {
-                Carried::Refused
-            },
-        );
+        let context = Some(Arc::new(object.context));
+        return put(version.value, version.expire_at_ms, context).await;
     }
     let describe = Request::Describe { key: from.clone() };
     let Reply::Held(Some(held)) = worker.read(describe).await? else {
         return Ok(Carried::Nothing);
     };
     let Some(kind) = held.kind else {
-        return Ok(Carried::Nothing);
+        return match whole_string(worker, from.clone()).await? {
+            Some(value) => put(value, held.ends_at_ms, None).await,
+            None => Ok(Carried::Nothing),
+        };
     };
     if only_if == OnlyIf::Absent && is_there(writer, to.clone()).await? {
         return Ok(Carried::Refused);
@@ -204,7 +214,7 @@ async fn remove_source(worker: &Worker, from: &Bytes, carried: Carried) -> Resul
             // A turn sees one state. Without a context it also deletes the elements that the value hides.
             let (key, context) = (
                 from.clone(),
-                (!worker.node().is_in_turn()).then_some(context),
+                context.filter(|_| !worker.node().is_in_turn()),
             );
             worker.run_part(Request::Delete { key, context }).await?;
         }

@@ -5,6 +5,7 @@ mod lcs;
 mod multi_key;
 pub(super) mod numbers;
 pub(super) mod ranges;
+pub(super) mod slices;
 pub(super) mod values;
 
 use netdb_server::spec::Spec;

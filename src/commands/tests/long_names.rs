@@ -118,16 +118,16 @@ async fn an_operator_allows_longer_values() {
     let server = Server::with_defaults().await;
     let peer = &mut server.connect().await;
     let lengthen = format!("SETRANGE key {VALUE_BYTES_MAX} x");
-    assert!(peer.error(&lengthen).await.contains("too long"));
+    let length = Value::Integer(VALUE_BYTES_MAX as i64 + 1);
+    assert_eq!(peer.call(&lengthen).await, length);
+    let read = "EVAL return(#redis.call('GET','key')) 0";
+    assert!(peer.error(read).await.contains("too long"));
     assert_eq!(
         peer.call("CONFIG SET proto-max-bulk-len 73mb").await,
         Value::ok()
     );
-    assert_eq!(
-        peer.call(&lengthen).await,
-        Value::Integer(VALUE_BYTES_MAX as i64 + 1)
-    );
-    let beyond = format!("SETRANGE key {} x", 65 * 1024 * 1024);
+    assert_eq!(peer.call(read).await, length);
+    let beyond = format!("SETRANGE key {} x", 513 * 1024 * 1024);
     assert!(peer.error(&beyond).await.contains("too long"));
 }
 

@@ -42,13 +42,13 @@ pub use insertion::{IN_ORDER_MAX, is_field_or_member};
 pub use name::{
     BEHIND_ENDS, BEHIND_OTHERS, CollectionKind, Name, before_hash, behind_elements,
     borrowed_value_row, element_row, element_row_bytes, end_row, is_field, key_of, page_row,
-    pages_prefix, shared_key_of, value_prefix, value_row,
+    pages_prefix, shared_key_of, tombstone_row, tombstones_prefix, value_prefix, value_row,
 };
 pub use ordered::position::PositionStamp;
 pub use ordered::score::Score;
 pub use ordered::stream::{StreamFields, StreamId};
 pub use pages::{
-    PAGED_KEY_BYTES_MAX, PAGES_MAX, UNPAGED_BYTES_MAX, page_around, pages_of, positions,
+    DELETED_PAGES_MAX, PAGED_BYTES_MAX, PAGED_KEY_BYTES_MAX, UNPAGED_BYTES_MAX, positions,
 };
 pub use place::{cursor_of, hash_at, last_beside};
 pub use size::{
@@ -57,7 +57,7 @@ pub use size::{
 };
 pub use slot::{SLOTS, slot_of};
 pub use state::{Object, Row};
-pub use versions::{PagedHead, Ticket, Version, VersionKind, Versions};
+pub use versions::{PagedHead, StoredHead, Ticket, Version, VersionKind, Versions};
 
 /// The most versions of one key to which a local write may add one more.
 ///

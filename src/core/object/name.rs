@@ -241,6 +241,18 @@ pub fn page_row(prefix: &[u8], start: usize) -> Bytes {
     [prefix, &(start as u32).to_be_bytes()].concat().into()
 }
 
+/// The common prefix of the tombstones of a value row. It is that of the generation 0, which no string has.
+pub fn tombstones_prefix(row: &[u8]) -> Bytes {
+    pages_prefix(row, 0)
+}
+
+/// The name of the row which says that the pages of a generation are still to be deleted.
+pub fn tombstone_row(row: &[u8], generation: u64) -> Bytes {
+    [&tombstones_prefix(row)[..], &generation.to_be_bytes()]
+        .concat()
+        .into()
+}
+
 /// The name of the row of an element of `collection`.
 pub fn element_row(collection: &[u8], element: &[u8]) -> Bytes {
     let mut row = place(collection, xxh3_64(element), element.len());

@@ -7,6 +7,9 @@
 //! of pages. Each later change keeps the first head beside its own, which counts only while the first
 //! head is there. So a `DEL` or a `SET` wins over the changes that it has not seen. Otherwise such a
 //! change would bring the string back without the pages that were deleted.
+//!
+//! If a deletion leaves pages for later steps, it writes a [tombstone](super::tombstone_row) for them. That
+//! is a head without a first one, so the removal of expired keys finds it.
 
 use std::ops::Range;
 
@@ -22,29 +25,37 @@ pub const UNPAGED_BYTES_MAX: usize = 16 * 1024;
 /// The string of a longer key is never divided, because the name of each page repeats the key.
 pub const PAGED_KEY_BYTES_MAX: usize = 1024;
 
-/// The size of the pages in the first 4 MiB of a string.
-const PAGE_BYTES_MIN: usize = 4 * 1024;
+/// The longest string with pages, as in Redis: 2³² bits, and a bit field that begins at the last one.
+pub const PAGED_BYTES_MAX: usize = 512 * 1024 * 1024 + 8;
 
-/// Beyond 4 MiB, pages grow with their offset: each doubling of a string adds so many.
+/// The size of a page.
+const PAGE_BYTES: usize = 4 * 1024;
+
+/// Where [pages grow](PagedHead::has_growing_pages), each doubling of a string beyond 4 MiB adds so many.
 const PAGES_PER_DOUBLING: usize = 512;
 
-/// The longest string has no more pages than this, so one step can delete them all.
-pub const PAGES_MAX: usize = 4_096;
+/// Most pages of one string that a step deletes. They hold the shard for some tens of milliseconds.
+pub const DELETED_PAGES_MAX: usize = 4_096;
 
-/// The bytes of a string that share a page with the byte at `offset`.
-pub fn page_around(offset: usize) -> Range<usize> {
-    let doubling = 1 << offset.max(1).ilog2();
-    let size = PAGE_BYTES_MIN.max(doubling / PAGES_PER_DOUBLING);
-    let start = offset - offset % size;
-    start..start.saturating_add(size)
-}
+impl PagedHead {
+    /// The bytes of the string that share a page with the byte at `offset`.
+    pub fn page_around(self, offset: usize) -> Range<usize> {
+        let size = if self.has_growing_pages {
+            PAGE_BYTES.max((1 << offset.max(1).ilog2()) / PAGES_PER_DOUBLING)
+        } else {
+            PAGE_BYTES
+        };
+        let start = offset - offset % size;
+        start..start.saturating_add(size)
+    }
 
-/// The pages that have some of these bytes.
-pub fn pages_of(bytes: Range<usize>) -> impl Iterator<Item = Range<usize>> {
-    let first = (!bytes.is_empty()).then(|| page_around(bytes.start));
-    std::iter::successors(first, move |page| {
-        (page.end < bytes.end).then(|| page_around(page.end))
-    })
+    /// The pages that have some of these bytes.
+    pub fn pages_of(self, bytes: Range<usize>) -> impl Iterator<Item = Range<usize>> {
+        let first = (!bytes.is_empty()).then(|| self.page_around(bytes.start));
+        std::iter::successors(first, move |page| {
+            (page.end < bytes.end).then(|| self.page_around(page.end))
+        })
+    }
 }
 
 /// The positions from `start` to `end`, both included, among `length` of them. Negative positions count
@@ -127,27 +138,29 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::object::VALUE_BYTES_CEILING;
 
-    #[test]
-    fn the_longest_string_has_few_pages() {
-        assert_eq!(pages_of(0..4 << 20).count(), 1_024);
-        assert!(pages_of(0..VALUE_BYTES_CEILING).count() <= PAGES_MAX);
-        assert_eq!(pages_of(5..5).count(), 0);
+    fn head(has_growing_pages: bool) -> PagedHead {
+        PagedHead {
+            has_growing_pages,
+            ..(0, 0, 0, None).into()
+        }
     }
 
     /// Stored pages are found by these bounds.
     #[test]
     fn the_bounds_of_pages_stay() {
-        assert_eq!(page_around(4_095), 0..4_096);
-        assert_eq!(page_around(4 << 20), 4 << 20..(4 << 20) + 8_192);
-        assert_eq!(page_around(100 << 20), 100 << 20..(100 << 20) + 131_072);
+        let (growing, equal) = (head(true), head(false));
+        assert_eq!(growing.page_around(4_095), 0..4_096);
+        assert_eq!(growing.page_around(4 << 20), 4 << 20..(4 << 20) + 8_192);
+        assert_eq!(growing.page_around(100 << 20).len(), 131_072);
+        assert_eq!(equal.page_around(100 << 20), 100 << 20..(100 << 20) + 4_096);
+        assert_eq!(equal.pages_of(5..5).count(), 0);
     }
 
     proptest! {
         #[test]
-        fn pages_cover_their_bytes_once(start in 0..VALUE_BYTES_CEILING, length in 1..1_usize << 22) {
-            let pages = Vec::from_iter(pages_of(start..start + length));
+        fn pages_cover_their_bytes_once(grows: bool, start in 0..PAGED_BYTES_MAX, length in 1..1_usize << 22) {
+            let pages = Vec::from_iter(head(grows).pages_of(start..start + length));
             prop_assert!(pages[0].contains(&start));
             prop_assert!(pages[pages.len() - 1].contains(&(start + length - 1)));
             prop_assert!(pages.windows(2).all(|pair| pair[0].end == pair[1].start));

@@ -41,16 +41,45 @@ pub struct Ticket {
 
 /// What the row of a string with pages says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "StoredHead", into = "StoredHead")]
 pub struct PagedHead {
     /// A part of the names of the pages, so that the pages of two concurrent strings never mix.
     pub generation: u64,
     /// Whether this head has begun its generation.
     pub is_first: bool,
+    /// Whether the pages grow with their offset, as in data directories before format 20.
+    pub has_growing_pages: bool,
     /// The length of the string in bytes.
     pub length: u32,
     /// When the string expires, in milliseconds since the Unix epoch, if it does. Not the version's own
     /// expiry time, which would remove the head and leave the pages.
     pub ends_at_ms: Option<u64>,
+}
+
+/// A head as it is stored and sent: its generation, flags, length and expiry time.
+pub type StoredHead = (u64, u8, u32, Option<u64>);
+
+const FIRST_HEAD: u8 = 1;
+const EQUAL_PAGES: u8 = 2;
+
+impl From<StoredHead> for PagedHead {
+    fn from((generation, flags, length, ends_at_ms): StoredHead) -> Self {
+        Self {
+            generation,
+            is_first: flags & FIRST_HEAD != 0,
+            has_growing_pages: flags & EQUAL_PAGES == 0,
+            length,
+            ends_at_ms,
+        }
+    }
+}
+
+impl From<PagedHead> for StoredHead {
+    fn from(head: PagedHead) -> Self {
+        let flags =
+            u8::from(head.is_first) * FIRST_HEAD + u8::from(!head.has_growing_pages) * EQUAL_PAGES;
+        (head.generation, flags, head.length, head.ends_at_ms)
+    }
 }
 
 /// The kind of a version that is not a plain value.

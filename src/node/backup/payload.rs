@@ -10,7 +10,7 @@ use netdb_core::clock::{
     ACTORS_MAX, ActorId, COUNTER_MAX, ClockError, Dot, Hlc, NodeId, VersionVector,
 };
 use netdb_core::object::{
-    CollectionKind, Decimal, Name, PagedHead, ROW_NAME_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score,
+    CollectionKind, Decimal, Name, ROW_NAME_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, StoredHead,
     Ticket, VALUE_BYTES_CEILING, Version, VersionKind, Versions,
 };
 
@@ -190,9 +190,10 @@ fn put_part(out: &mut Vec<u8>, part: &VersionKind, put_dot: impl Fn(&mut Vec<u8>
     match part {
         VersionKind::Base { .. } => {}
         VersionKind::Paged(head) => {
-            out.put_u64_le(head.generation);
-            out.put_u32_le(head.length);
-            out.push(head.is_first.into());
+            let (generation, flags, length, _) = StoredHead::from(*head);
+            out.put_u64_le(generation);
+            out.put_u32_le(length);
+            out.push(flags);
         }
         VersionKind::Sum { sum, .. } => out.put_i128_le(sum.units()),
         VersionKind::End { gone_before_ms, .. } => put_number(out, *gone_before_ms),
@@ -229,12 +230,10 @@ fn part(fields: &mut &[u8], actors: &[ActorId], flags: u8) -> Result<Option<Vers
         .transpose()?;
     Ok(Some(match kind {
         BASE => VersionKind::Base { epoch, ends_at_ms },
-        PAGED => VersionKind::Paged(PagedHead {
-            generation: fields.try_get_u64_le()?,
-            length: fields.try_get_u32_le()?,
-            is_first: fields.try_get_u8()? != 0,
-            ends_at_ms,
-        }),
+        PAGED => {
+            let (generation, length) = (fields.try_get_u64_le()?, fields.try_get_u32_le()?);
+            VersionKind::Paged((generation, fields.try_get_u8()?, length, ends_at_ms).into())
+        }
         END => VersionKind::End {
             gone_before_ms: take_number(fields)?,
             ends_at_ms,

@@ -4,11 +4,13 @@
 //! go in steps, while clients may already write the key anew.
 
 use bytes::Bytes;
-use netdb_core::object::{CollectionKind, Expiry, VersionKind, end_row, value_row};
+use netdb_core::object::{
+    CollectionKind, Expiry, VersionKind, borrowed_value_row, end_row, tombstones_prefix, value_row,
+};
 use netdb_replication::{ELEMENTS_MAX, RequestError};
 use netdb_store::{Keys, Partition, StoreError, Write};
 
-use super::clear::{Writes, beside_value, removed, rows_of_elements};
+use super::clear::{Writes, beside_value, deletes, removed, rows_of_elements};
 use super::cut::StreamCut;
 
 /// The next step of the eviction of one key.
@@ -49,13 +51,19 @@ impl KeyRemoval {
     }
 }
 
-/// The deletions of the elements that the expiry of a key hides, as many as fit in one step.
+/// The deletions of the elements that the expiry of a key hides, as many as fit in one step, or else of
+/// the pages that a deletion has left.
 pub(crate) fn hidden_rows(keys: Keys<'_>, key: &Bytes, wall_ms: u64) -> Result<Writes, StoreError> {
     let expiry = keys.expiry(key, wall_ms)?;
     if expiry.gone_before_ms == 0 {
-        return Ok(Writes::new());
+        return tombstones(keys, key).map(deletes);
     }
     removed(keys, key, &expiry)
+}
+
+/// The first tombstone of pages under a key, if there is one. Its deletion takes the next pages.
+pub(crate) fn tombstones(keys: Keys<'_>, key: &Bytes) -> Result<Vec<Bytes>, StoreError> {
+    (keys.rows()).row_names(&tombstones_prefix(&borrowed_value_row(key)), None, 1)
 }
 
 /// Whether a popped item of the key is on its way to a client, and may have to go back.

@@ -8,7 +8,7 @@ use netdb_replication::{
     Call, ConsistencyLevel, Durability, Effect, ForwardId, Input, PeerMessage, QuestionId, Reply,
     ReplyTo, RequestError,
 };
-use netdb_store::{InjectedFault, Partition, StoreError, whole_object};
+use netdb_store::{InjectedFault, Partition, StoreError};
 
 use super::failover::answer_from_first_run;
 use super::{Coordinator, route};
@@ -135,13 +135,15 @@ impl Coordinator {
         key: &[u8],
     ) {
         let partition = question.partition;
-        let shard = self.copies.known(partition);
-        let row = shard
-            .and_then(|shard| Some(whole_object(shard.lock().partition(partition)?.rows(), key)));
+        let row = self.copies.known(partition).and_then(|shard| {
+            let shard = shard.lock();
+            let copy = shard.partition(partition)?;
+            Some(shard.policy.limits.strings(copy, key).object())
+        });
         match row {
             Some(Ok(object)) => call.send(from, PeerMessage::Known(question, object)),
             // A row that cannot be read is no answer: the peer counts the answers.
-            None | Some(Err(StoreError::Rebuilding(_))) => {}
+            None | Some(Err(StoreError::Rebuilding(_) | StoreError::ReadTooLong { .. })) => {}
             Some(Err(error)) => call.storage_failed(partition, &error),
         }
     }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use netdb_core::clock::DotSet;
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
-use netdb_replication::{Call, Consistency, ConsistencyLevel, Ordered, Reply, Request};
+use netdb_replication::{
+    Call, Consistency, ConsistencyLevel, Ordered, Reply, Request, WritePolicy,
+};
 use netdb_store::PartitionSnapshot;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +30,7 @@ pub struct SnapshotTerms {
 pub struct ReadSnapshot {
     copies: Arc<Copies>,
     partitions: BTreeMap<PartitionId, PartitionSnapshot>,
+    policy: WritePolicy,
 }
 
 impl Coordinator {
@@ -71,9 +74,11 @@ impl Coordinator {
                 && self.untorn_owner(group, id).is_none()
         };
         let shards = terms.partitions.keys().map(|id| self.copies.known(*id));
+        let mut policy = WritePolicy::default();
         let partitions =
             Ordered::lock_all(Option::<Vec<_>>::from_iter(shards)?.into_iter(), |shards| {
                 let mut taken = BTreeMap::new();
+                policy = shards.first().map_or(policy, |shard| shard.policy);
                 for (id, copy) in shards.iter_mut().flat_map(|shard| &mut shard.partitions) {
                     if let Some(required) = terms.partitions.get(id) {
                         (is_fit(*id) && copy.clock().covers(required)).then_some(())?;
@@ -85,7 +90,11 @@ impl Coordinator {
         // No reply may show a write that is only staged.
         self.copies.flush();
         let copies = self.copies.clone();
-        Some(ReadSnapshot { copies, partitions })
+        Some(ReadSnapshot {
+            copies,
+            partitions,
+            policy,
+        })
     }
 }
 
@@ -104,6 +113,8 @@ impl ReadSnapshot {
             &view,
             client,
         );
-        replied(snapshot.read(|copy| Executor::of_snapshot(copy).submit(task, request))?)
+        replied(
+            snapshot.read(|copy| Executor::of_snapshot(copy, self.policy).submit(task, request))?,
+        )
     }
 }

@@ -8,8 +8,8 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use netdb_core::object::{
-    CollectionKind, Name, before_hash, element_row, end_row, pages_of, positions, value_prefix,
-    value_row,
+    CollectionKind, Name, VALUE_BYTES_MAX, before_hash, element_row, end_row, positions,
+    value_prefix, value_row,
 };
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
@@ -251,7 +251,9 @@ fn missing_pages(copy: &Partition, row: &[u8], start: i64, end: i64) -> Option<V
         StringPages::of(copy.rows(), row, head),
         positions(head.length as usize, start, end),
     );
-    let names = pages_of(bytes).map(|page| pages.row(page.start));
+    // A request that names more bytes is refused, or deletes only the first pages.
+    let bytes = bytes.start..bytes.end.min(bytes.start + VALUE_BYTES_MAX);
+    let names = head.pages_of(bytes).map(|page| pages.row(page.start));
     Some(names.filter(|name| !copy.rows().is_at_hand(name)).collect())
 }
 

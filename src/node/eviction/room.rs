@@ -9,6 +9,7 @@ use netdb_replication::{Call, Effect, Note, RequestError, View};
 use netdb_store::{InjectedFault, NoRoom, Partition};
 
 use super::{DataUsage, DataWeights, Eviction, Evictor, Pressure};
+use crate::collections::evicting::tombstones;
 use crate::copies::Copies;
 use crate::shard::Shard;
 
@@ -126,8 +127,10 @@ impl Eviction {
         {
             // Nearly all keys are gone as a whole, which is quick to see.
             let id = self.copies.keyspace().partition_of(&key);
-            let has_rows =
-                |copy: &Partition| copy.keys().has_rows_of_elements(&key).unwrap_or(false);
+            let has_rows = |copy: &Partition| {
+                copy.keys().has_rows_of_elements(&key).unwrap_or(false)
+                    || tombstones(copy.keys(), &key).is_ok_and(|rows| !rows.is_empty())
+            };
             if self.copies.copy_is(id, has_rows) {
                 evictor.unfinished.push(key);
             }

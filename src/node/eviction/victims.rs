@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
 use netdb_core::eviction::EvictionPolicy;
-use netdb_core::object::{Decimal, Lapse, Namespace, shared_key_of};
+use netdb_core::object::{Decimal, Lapse, Name, Namespace, shared_key_of, tombstones_prefix};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, ELEMENTS_MAX, Effect, RequestError, View};
 use netdb_store::exchange::Push;
@@ -56,6 +56,9 @@ impl Evictor {
         }
         // A peer may just have evicted some of the keys. Those get no write, and no second event.
         let rows = delete(shard, call, &view, id, writes, wall_ms)?;
+        let is_tombstone = |row: &&Bytes| row.starts_with(&tombstones_prefix(row));
+        let pages = rows.iter().filter(|row| Name::of(row) == Name::Page);
+        (self.unfinished).extend(pages.filter(is_tombstone).map(shared_key_of));
         let (gone, lapse) = (
             BTreeSet::from_iter(rows.iter().map(shared_key_of)),
             Lapse::Evicted,

@@ -79,11 +79,9 @@ impl<'a> Executor<'a> {
         Self { target, policy }
     }
 
-    pub(crate) fn of_snapshot(copy: &'a Partition) -> Self {
-        Self {
-            target: Target::Snapshot(copy),
-            policy: WritePolicy::default(),
-        }
+    pub(crate) fn of_snapshot(copy: &'a Partition, policy: WritePolicy) -> Self {
+        let target = Target::Snapshot(copy);
+        Self { target, policy }
     }
 
     fn copy(&self) -> &Partition {
@@ -303,11 +301,21 @@ impl<'a> Executor<'a> {
             return Ok(Some(reply));
         }
         let key = value_row(key);
-        if !self.is_live() || task.group().needed(task.consistency.read) <= 1 {
-            return Ok(Some(question.ask(partition, &key, now.wall_ms)?));
+        let strings = self.policy.limits.strings(partition, &key);
+        if self.is_live() && task.group().needed(task.consistency.read) > 1 {
+            if let Some(refused) = task.group().refused(task.consistency.read) {
+                return Err(refused);
+            }
+            match strings.object() {
+                // No message can carry such a string, so the lease of this copy has to do.
+                Err(StoreError::ReadTooLong { .. }) => {}
+                local => {
+                    let (actor, quorums) = (partition.actor(), &mut self.live()?.1.quorums);
+                    return quorums.read(task, actor, key, local?, question);
+                }
+            }
         }
-        let (copy, waits) = self.live()?;
-        waits.quorums.read(task, copy, key, question)
+        Ok(Some(question.ask(strings, now.wall_ms)?))
     }
 }
 

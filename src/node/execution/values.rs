@@ -6,7 +6,7 @@ use netdb_replication::{
     CLEARED_MAX, Change, Changed, ExpiryCondition, NamespaceRequest, OnlyIf, Reply, RequestError,
     SetExpiry,
 };
-use netdb_store::{InjectedFault, KnownRow, Write, whole_version};
+use netdb_store::{InjectedFault, KnownRow, Write};
 
 use super::Executor;
 use super::keys::scan;
@@ -71,10 +71,10 @@ impl Executor<'_> {
                 _ => return Err(RequestError::WrongType),
             }
         } else if let Some(paged) = PagedChange::of(partition, &name, current.as_ref(), &change) {
-            let (writes, changed) = paged.plan(&change, limits)?;
+            let (writes, changed) = paged.plan(&change)?;
             return self.write_pages(task, &key, writes, changed);
         } else if matches!(change, Change::Take | Change::Set { is_swap: true, .. }) {
-            let whole = current.map(|of| whole_version(partition.rows(), &name, of));
+            let whole = current.map(|of| limits.strings(partition, &name).whole(of));
             decide(change, whole.transpose()?, wall_ms, limits)?
         } else if let Some(long) = current.take_if(|of| is_left_out(of, &change)) {
             let decision = decide_of_long(change, &long, wall_ms, limits)?;

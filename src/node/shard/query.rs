@@ -2,7 +2,7 @@
 
 use netdb_core::object::{Version, positions};
 use netdb_replication::{KeySummary, Reply};
-use netdb_store::{Partition, StoreError, bytes_of, whole_object, whole_version};
+use netdb_store::{StoreError, StringReader};
 
 /// What a read asks about an object.
 #[derive(Clone, Copy)]
@@ -19,22 +19,17 @@ pub(crate) enum ReadQuery {
 
 impl ReadQuery {
     /// The reply by one copy alone. Of a string with pages, only the pages in question are read.
-    pub(crate) fn ask(
-        self,
-        copy: &Partition,
-        row: &[u8],
-        wall_ms: u64,
-    ) -> Result<Reply, StoreError> {
+    pub(crate) fn ask(self, strings: StringReader<'_>, wall_ms: u64) -> Result<Reply, StoreError> {
         if matches!(self, Self::Object) {
-            return whole_object(copy.rows(), row).map(Reply::Object);
+            return strings.object().map(Reply::Object);
         }
-        Ok(match (self, copy.rows().read(row, wall_ms)?) {
+        Ok(match (self, strings.copy.read(strings.row, wall_ms)?) {
             (Self::Slice(start, end), Some(version)) => {
                 let wanted = positions(version.length(), start, end);
-                Reply::Value(Some(bytes_of(copy.rows(), row, &version, wanted)?))
+                Reply::Value(Some(strings.bytes(&version, wanted)?))
             }
             (Self::Value | Self::Version, Some(version)) => {
-                self.answer(Some(whole_version(copy.rows(), row, version)?))
+                self.answer(Some(strings.whole(version)?))
             }
             (_, version) => self.answer(version),
         })

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::clock::{ActorId, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
@@ -16,7 +16,7 @@ use netdb_replication::{
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::Push;
-use netdb_store::{InjectedFault, Partition, Place, whole_object};
+use netdb_store::{InjectedFault, Partition, Place};
 
 use super::Partitions;
 use super::counted::Counted;
@@ -802,21 +802,18 @@ impl Quorums {
         }
     }
 
-    /// Reads a row from as many replicas as the request's level needs.
+    /// Merges the `local` object of a row with those of as many replicas as the request's level needs.
     pub(crate) fn read(
         &mut self,
         task: &mut Task<'_>,
-        partition: &Partition,
+        asker: ActorId,
         key: Bytes,
+        local: Object,
         question: ReadQuery,
     ) -> Outcome {
         let (now, group, level) = (task.call.now(), task.group(), task.consistency.read);
         let needed = group.needed(level);
-        if let Some(refused) = group.refused(level) {
-            return Err(refused);
-        }
         check_room(&self.reads)?;
-        let (asker, local) = (partition.actor(), whole_object(partition.rows(), &key)?);
         let Some(client) = (task.client)() else {
             return Ok(None);
         };

@@ -1,10 +1,11 @@
-//! Writes a snapshot as an RDB file, in memory that does not grow with the size of a collection.
+//! Writes a snapshot as an RDB file, in memory that does not grow with the size of a key.
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, DATABASES, Expiry, borrowed_value_row, user_key};
 use netdb_core::placement::SYSTEM;
+use netdb_replication::RowLimits;
 use netdb_resp::rdb::{RdbOutline, RdbPart, RdbWriter};
-use netdb_store::{PageSize, Partition, whole_version};
+use netdb_store::{PageSize, Partition};
 
 use super::{NodeSnapshot, SnapshotError, for_each_key};
 use crate::collections::parts::PartsOfElements;
@@ -68,13 +69,15 @@ fn write_key(
     sink: RdbSink<'_>,
 ) -> Result<(), SnapshotError> {
     if let Some(shown) = copy.keys().value_of(key, wall_ms)? {
-        let shown = whole_version(copy.rows(), &borrowed_value_row(key), shown)?;
-        writer.key(
-            user_key(key),
-            shown.expire_at_ms,
-            &[RdbPart::Text(shown.value)],
-        );
-        return writer.piece().map_or(Ok(()), sink);
+        let (row, length) = (borrowed_value_row(key), shown.length());
+        let strings = RowLimits::default().strings(copy, &row);
+        writer.begin_text(user_key(key), shown.expire_at_ms, length);
+        for start in (0..length.max(1)).step_by(PAGE.bytes) {
+            let slice = start..length.min(start + PAGE.bytes);
+            writer.text(&strings.bytes(&shown, slice)?);
+            writer.piece().map_or(Ok(()), &mut *sink)?;
+        }
+        return Ok(());
     }
     let expiry = copy.keys().expiry(key, wall_ms)?;
     for kind in CollectionKind::ALL {

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
-use netdb_core::object::{BitAction, BitField, BitOverflow, BitStep, UNPAGED_BYTES_MAX, positions};
+use netdb_core::object::{
+    BitAction, BitField, BitOverflow, BitStep, DELETED_PAGES_MAX, UNPAGED_BYTES_MAX, positions,
+};
 use netdb_replication::{ConsistencyLevel, PeerMessage};
 use netdb_store::engine::Memory;
 use proptest::prelude::*;
@@ -12,7 +14,7 @@ use rand::rngs::SmallRng;
 use super::support::{ALONE, START_MS, TestCluster, at, meet, params, remembering};
 use crate::Node;
 use crate::change::{Change, Changed, ExpiryCondition, OnlyIf, SetExpiry};
-use crate::request::{Consistency, Reply, Request};
+use crate::request::{Consistency, Reply, Request, RequestError};
 
 const KEY: Bytes = Bytes::from_static(b"key");
 const LONG: usize = 1 << 20;
@@ -182,6 +184,55 @@ fn the_pages_go_with_their_string() {
         nodes.ask_at(0, request, Consistency::default());
         assert_eq!(nodes.states(), [(value.clone(), rows), (value, rows)]);
     }
+}
+
+#[test]
+fn a_change_at_the_end_of_the_longest_bitmap_sends_one_page() {
+    let mut nodes = pair();
+    let field = BitField {
+        offset: u32::MAX,
+        width: 1,
+        is_signed: false,
+    };
+    let action = BitAction::Set(1, BitOverflow::Wrap);
+    let (changed, sent) = sent_for(&mut nodes, Change::Bits(vec![BitStep { field, action }]));
+    assert_eq!(changed.length, 1 << 29);
+    assert!(sent < 6_000, "{sent}");
+    for read in [ConsistencyLevel::One, ConsistencyLevel::All] {
+        let mut ask = |request| nodes.ask_at(0, request, Consistency { read, ..ALONE });
+        let (key, start, end) = (KEY, -2, -1);
+        let last = ask(Request::Slice { key, start, end });
+        assert_eq!(last, Reply::Value(Some("\0\x01".into())));
+        let whole = ask(Request::Get { key: KEY });
+        assert!(matches!(
+            whole,
+            Reply::Failed(RequestError::ValueTooLong { .. })
+        ));
+    }
+}
+
+#[test]
+fn many_pages_go_in_steps_and_leave_the_next_string_alone() {
+    let mut nodes = pair();
+    let pages = 2 * DELETED_PAGES_MAX + 10;
+    let fields = (0..pages as u32).map(|page| BitField {
+        offset: page * 4_096 * 8,
+        width: 1,
+        is_signed: false,
+    });
+    let action = BitAction::Set(1, BitOverflow::Wrap);
+    nodes.changed(Change::Bits(
+        fields.map(|field| BitStep { field, action }).collect(),
+    ));
+    nodes.ask_at(0, put(vec![7; LONG]), Consistency::default());
+    // The other rows are the new value and the tombstone.
+    let left = pages - DELETED_PAGES_MAX + 2;
+    assert_eq!(nodes.states().map(|state| state.1), [left; 2]);
+    nodes.changed(append("x"));
+    nodes.pass(20);
+    let whole = Some(Bytes::from([&[7; LONG][..], b"x"].concat()));
+    assert!(nodes.states() == [(whole.clone(), 258), (whole, 258)]);
+    assert!(nodes.expired.is_empty());
 }
 
 #[test]

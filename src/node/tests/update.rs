@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Now;
-use netdb_core::object::VALUE_BYTES_MAX;
+use netdb_core::object::PAGED_BYTES_MAX;
 use netdb_core::placement::PartitionId;
 use netdb_store::engine::Memory;
 use rand::SeedableRng;
@@ -147,7 +147,7 @@ fn a_change_that_may_not_be_made_leaves_everything_as_it_was() {
         "{refused:?}"
     );
     let far = Change::Overwrite {
-        offset: VALUE_BYTES_MAX,
+        offset: PAGED_BYTES_MAX,
         bytes: Bytes::from_static(b"x"),
     };
     assert_eq!(effects, []);
@@ -162,8 +162,8 @@ fn a_change_that_may_not_be_made_leaves_everything_as_it_was() {
         Consistency::default(),
     );
     let too_long = RequestError::ValueTooLong {
-        length: VALUE_BYTES_MAX + 1,
-        limit: VALUE_BYTES_MAX,
+        length: PAGED_BYTES_MAX + 1,
+        limit: PAGED_BYTES_MAX,
     };
     assert_eq!(nodes.replies, [(0, Reply::Failed(too_long))]);
     assert_eq!(get(nodes.node(0), at(0)), None);

@@ -9,6 +9,23 @@ use super::parts::{RdbGroup, RdbId, RdbPart, RdbValue};
 /// which a node writes in one step.
 const COMMAND_WEIGHT: usize = 32 * 1024;
 
+/// The longest string that one command writes or reads. Every netdb and every Redis allows this.
+pub(super) const WHOLE_TEXT_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// A longer string is written in slices of this length, each of which takes a node some milliseconds.
+const SLICE_BYTES: usize = 1024 * 1024;
+
+/// The slices, with their offsets, that `SETRANGE` must write to make this string of an empty one. Those
+/// are the slices that are not all zeros, and the last one.
+pub fn sparse_slices(text: &Bytes) -> impl Iterator<Item = (usize, Bytes)> {
+    let starts = (0..text.len()).step_by(SLICE_BYTES);
+    starts.filter_map(|start| {
+        let slice = text.slice(start..text.len().min(start + SLICE_BYTES));
+        let has_ones = slice.iter().fold(0, |all, byte| all | byte) != 0;
+        (has_ones || start + slice.len() == text.len()).then_some((start, slice))
+    })
+}
+
 /// A command, its name first.
 pub type CommandWords = Vec<Bytes>;
 
@@ -67,6 +84,11 @@ impl ValueCommands {
     pub fn add(&mut self, part: &RdbPart) -> Vec<CommandWords> {
         let key = &self.key;
         match part {
+            RdbPart::Text(value) if value.len() > WHOLE_TEXT_BYTES_MAX => {
+                let write = |(at, slice)| command("SETRANGE", [key, &decimal(at), &slice]);
+                let empty = command("SET", [key, &Bytes::new()]);
+                Vec::from_iter([empty].into_iter().chain(sparse_slices(value).map(write)))
+            }
             RdbPart::Text(value) => vec![match self.ends_at_ms.take() {
                 Some(end) => command("SET ? ? PXAT", [key, value, &decimal(end.max(1))]),
                 None => command("SET", [key, value]),

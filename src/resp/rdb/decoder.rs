@@ -3,13 +3,13 @@
 use bytes::{Buf, Bytes, BytesMut};
 
 use super::format::{self as tag, CRC, RdbChecksum, RdbError};
-use super::input::{RdbInput, parsed};
+use super::input::{RdbInput, TEXT_BYTES_MAX, parsed};
 use super::parts::RdbPart;
 use super::values::{RdbCursor, is_type, module, unknown};
 
-/// Most input for one step: a field and its value at their longest, or a group with six million
-/// pending entries.
-const STEP_BYTES_MAX: usize = 256 << 20;
+/// Most input for one step: the longest string with its length. That is also enough for a field
+/// and its value, or for a group with twelve million pending entries.
+const STEP_BYTES_MAX: usize = TEXT_BYTES_MAX + 32;
 
 /// What a file says next.
 #[derive(Clone, Debug, PartialEq)]
@@ -140,7 +140,7 @@ impl RdbDecoder {
             tag if !is_type(tag, version) => return Err(unknown(tag, version)),
             tag => {
                 let key = self.key.insert(input.string()?).clone();
-                self.cursor = Some(RdbCursor::begin(input, tag, version)?);
+                self.cursor = Some(RdbCursor::begin(input, tag, version)?.in_file());
                 return Ok(Some(RdbRecord::Key(key, self.ends_at_ms.take())));
             }
         }

@@ -8,6 +8,9 @@ use crate::BULK_BYTES_MAX_DEFAULT;
 /// Longest string, also after decompression: no command could carry a longer one.
 const STRING_BYTES_MAX: usize = BULK_BYTES_MAX_DEFAULT;
 
+/// Longest value of a string key in a file, which is copied in slices: the longest bitmap of Redis.
+pub(super) const TEXT_BYTES_MAX: usize = 512 * 1024 * 1024 + 8;
+
 /// The bytes that have not been read yet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RdbInput<'a>(pub(super) &'a [u8]);
@@ -61,23 +64,30 @@ impl<'a> RdbInput<'a> {
         (0..count).try_for_each(|_| self.length().map(drop))
     }
 
-    fn string_length(&mut self) -> Result<usize, RdbError> {
+    fn string_length(&mut self, bytes_max: usize) -> Result<usize, RdbError> {
         match usize::try_from(self.length()?) {
-            Ok(length @ ..=STRING_BYTES_MAX) => Ok(length),
-            _ => Err(RdbError::TooMuch(STRING_BYTES_MAX, "bytes in one string")),
+            Ok(length) if length <= bytes_max => Ok(length),
+            _ => Err(RdbError::TooMuch(bytes_max, "bytes in one string")),
         }
     }
 
     /// A string, which may be stored as a number or compressed.
     pub(super) fn string(&mut self) -> Result<Bytes, RdbError> {
+        self.string_within(STRING_BYTES_MAX)
+    }
+
+    pub(super) fn string_within(&mut self, bytes_max: usize) -> Result<Bytes, RdbError> {
         if self.0.first().is_some_and(|first| *first < 0xc0) {
-            let length = self.string_length()?;
+            let length = self.string_length(bytes_max)?;
             return self.copy(length);
         }
         match self.byte()? & 0x3f {
             width @ 0..=2 => self.signed(1 << width).map(decimal),
             3 => {
-                let (packed, length) = (self.string_length()?, self.string_length()?);
+                let (packed, length) = (
+                    self.string_length(bytes_max)?,
+                    self.string_length(bytes_max)?,
+                );
                 let text = decompressed(self.take(packed)?, length);
                 text.ok_or(RdbError::Malformed("a compressed string"))
             }
@@ -111,8 +121,11 @@ fn decompressed(mut packed: &[u8], length: usize) -> Option<Bytes> {
             };
             let back = ((control & 31) << 8) + next(&mut packed)? + 1;
             let from = text.len().checked_sub(back)?;
-            // A repetition may reach into its own output.
-            (from..from + count).for_each(|at| text.push(text[at]));
+            // A repetition may reach into its own output, which doubles in each round.
+            let end = text.len() + count;
+            while text.len() < end {
+                text.extend_from_within(from..text.len().min(from + end - text.len()));
+            }
         }
         if text.len() > length {
             return None;

@@ -31,7 +31,7 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use commands::{CommandWords, ValueCommands, command, field_expiry};
+pub use commands::{CommandWords, ValueCommands, command, field_expiry, sparse_slices};
 pub use decoder::{RdbDecoder, RdbRecord};
 pub use digest::ValueDigest;
 pub use encoder::RdbOutline;

@@ -4,9 +4,9 @@ use std::mem::take;
 
 use bytes::Bytes;
 
-use super::commands::{CommandWords, command, id_text};
+use super::commands::{CommandWords, WHOLE_TEXT_BYTES_MAX, command, id_text};
 use super::format::RdbError;
-use super::input::decimal;
+use super::input::{TEXT_BYTES_MAX, decimal};
 use super::parts::{RdbGroup, RdbId, RdbPart, RdbPending, RdbValue};
 use super::replies::{BAD_REPLY, ago, id, items, named, number, scan_page, word, words_in};
 use super::values::{fields, scored_members};
@@ -31,7 +31,8 @@ const GONE: Value = Value::Integer(-2);
 #[derive(Clone, Debug)]
 enum ValueQuestion {
     Type,
-    Text,
+    /// The next slice of a string, after those that were read.
+    Text(Vec<Bytes>),
     Items,
     /// The scan command, and its cursor.
     Scan(&'static str, Bytes),
@@ -130,7 +131,11 @@ impl ValueQuery {
         let (key, parts, page) = (&self.key, self.value.parts(), || decimal(self.page));
         Some(match &self.question {
             ValueQuestion::Type => command("TYPE", [key]),
-            ValueQuestion::Text => command("GET", [key]),
+            ValueQuestion::Text(slices) => {
+                let start = slices.len() * WHOLE_TEXT_BYTES_MAX;
+                let end = start + WHOLE_TEXT_BYTES_MAX - 1;
+                command("GETRANGE", [key, &decimal(start), &decimal(end)])
+            }
             ValueQuestion::Items => command(
                 "LRANGE",
                 [
@@ -247,9 +252,18 @@ impl ValueQuery {
     fn answered(&mut self, reply: &Value, now_ms: u64) -> Result<ValueQuestion, RdbError> {
         Ok(match self.question {
             ValueQuestion::Type => first_question(&word(reply)?)?,
-            ValueQuestion::Text if *reply == Value::Null => ValueQuestion::Nothing,
-            ValueQuestion::Text => {
-                self.value.extend(vec![RdbPart::Text(word(reply)?)])?;
+            ValueQuestion::Text(ref mut slices) => {
+                let (mut slices, last) = (take(slices), word(reply)?);
+                let is_full = last.len() == WHOLE_TEXT_BYTES_MAX;
+                slices.push(last);
+                if is_full && slices.len() * WHOLE_TEXT_BYTES_MAX <= TEXT_BYTES_MAX {
+                    return Ok(ValueQuestion::Text(slices));
+                }
+                if is_full {
+                    return Err(RdbError::TooMuch(TEXT_BYTES_MAX, "bytes in one string"));
+                }
+                self.value
+                    .extend(vec![RdbPart::Text(slices.concat().into())])?;
                 ValueQuestion::Expiry
             }
             ValueQuestion::Items => {
@@ -429,7 +443,7 @@ fn first_question(type_name: &[u8]) -> Result<ValueQuestion, RdbError> {
     let scan = |name| ValueQuestion::Scan(name, decimal(0));
     Ok(match type_name {
         b"none" => ValueQuestion::Nothing,
-        b"string" => ValueQuestion::Text,
+        b"string" => ValueQuestion::Text(Vec::new()),
         b"list" => ValueQuestion::Items,
         b"set" => scan("SSCAN"),
         b"zset" => scan("ZSCAN"),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::format::{self as tag, RdbError};
-use super::input::{RdbInput, parsed};
+use super::input::{RdbInput, TEXT_BYTES_MAX, parsed};
 use super::packed::{BAD_BLOCK, intset, listpack, ziplist, zipmap};
 use super::parts::{RdbId, RdbPart};
 use super::streams;
@@ -14,6 +14,7 @@ use super::streams;
 pub(super) struct RdbCursor {
     tag: u8,
     is_valkey: bool,
+    is_in_file: bool,
     /// The elements, blocks or groups that are left.
     left: u64,
     /// Of a hash: the time from which the expiries of fields count.
@@ -25,6 +26,14 @@ pub(super) struct RdbCursor {
 }
 
 impl RdbCursor {
+    /// A cursor for a file, whose strings may be longer than those that a client's payload may expand to.
+    pub(super) fn in_file(self) -> Self {
+        Self {
+            is_in_file: true,
+            ..self
+        }
+    }
+
     pub(super) fn begin(input: &mut RdbInput<'_>, tag: u8, version: u16) -> Result<Self, RdbError> {
         let is_valkey = version >= tag::VERSION_VALKEY;
         let mut cursor = Self {
@@ -92,6 +101,7 @@ impl RdbCursor {
 
     fn parts(&mut self, input: &mut RdbInput<'_>) -> Result<Vec<RdbPart>, RdbError> {
         let part = match self.tag {
+            tag::STRING if self.is_in_file => RdbPart::Text(input.string_within(TEXT_BYTES_MAX)?),
             tag::STRING => RdbPart::Text(input.string()?),
             tag::LIST => RdbPart::Item(input.string()?),
             tag::SET => RdbPart::Member(input.string()?),

@@ -146,6 +146,18 @@ impl RdbWriter {
         self.value = ValueEncoder::begin(&mut self.bytes, tag, outline);
     }
 
+    /// Begins a key with a string. Exactly `length` bytes of [text](Self::text) must follow.
+    pub fn begin_text(&mut self, key: &[u8], ends_at_ms: Option<u64>, length: usize) {
+        let outline = RdbOutline::of(&[RdbPart::Text(Bytes::new())]);
+        self.begin_key(key, ends_at_ms, outline);
+        put_length(&mut self.bytes, length as u64);
+    }
+
+    /// Adds the next bytes of the string that was begun.
+    pub fn text(&mut self, bytes: &[u8]) {
+        self.bytes.put_slice(bytes);
+    }
+
     /// Adds the next part of the key that was begun.
     pub fn part(&mut self, part: &RdbPart) {
         if let RdbPart::Entry(_, words) = part

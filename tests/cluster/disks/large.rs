@@ -66,7 +66,8 @@ fn the_longest_values_are_on_all_nodes() {
     for node in &cluster.nodes {
         shows(node, &["HGET", "hash", "field"], &second);
     }
-    let Value::Error(refused) = cluster.nodes[1].call(&["APPEND", "first", "x"]) else {
+    let lengthen = ["SETRANGE", "first", "537000000", "x"];
+    let Value::Error(refused) = cluster.nodes[1].call(&lengthen) else {
         panic!("a value longer than the longest");
     };
     assert!(refused.contains("too long"), "{refused}");

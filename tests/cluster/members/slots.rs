@@ -50,7 +50,7 @@ fn keys_with_one_tag_lie_together_and_are_scanned_in_small_pages() {
     }
     keys.iter().for_each(|key| node.put(key, "v"));
     node.stop();
-    assert_eq!(format_of(node), "netdb data 19\n");
+    assert_eq!(format_of(node), "netdb data 21\n");
     for lost in ["identity", "store/KEYSPACE"] {
         fs::remove_file(node.data().join(lost)).unwrap();
     }
@@ -96,7 +96,7 @@ fn an_older_cluster_keeps_its_placement_and_new_nodes_follow_it() {
         same(early.get("key")?.as_deref(), Some("value"))
     });
     assert_eq!(placement(&early), "hash");
-    assert_eq!(format_of(&early), "netdb data 18\n");
+    assert_eq!(format_of(&early), "netdb data 20\n");
 }
 
 #[test]

@@ -38,8 +38,38 @@ fn bits_that_two_nodes_write_at_once_all_count() {
         node.await_value("sum", Some("\x64"));
         assert_eq!(call(node, "BITOP NOT others bits"), Value::Integer(13));
         assert_eq!(call(node, "BITCOUNT others"), Value::Integer(4));
-        let refused = node.try_call(&["SETBIT", "bits", "536870912", "1"]);
-        assert!(format!("{refused:?}").contains("too long"), "{refused:?}");
+    }
+}
+
+#[test]
+fn a_bitmap_may_be_as_large_as_in_redis() {
+    let cluster = Cluster::start(3);
+    cluster.await_whole();
+    let mut nodes = cluster.nodes.iter().cycle();
+    for (line, reply) in [
+        ("SETBIT k 4294967295 1", 0),
+        ("SETBIT k 9 1", 0),
+        ("GETBIT k 4294967295", 1),
+        ("STRLEN k", 1 << 29),
+        ("BITCOUNT k", 2),
+        ("BITCOUNT k 10 -1 BIT", 1),
+        ("BITPOS k 1 500000000", u32::MAX.into()),
+        ("SETBIT long 560000000 1", 0),
+        ("EXPIREAT long 4102444800", 1),
+        ("RENAMENX long renamed", 1),
+        ("EXPIRETIME renamed", 4_102_444_800),
+        ("SETBIT short 3 1", 0),
+        ("BITOP OR both renamed short", 70_000_001),
+        ("BITCOUNT both", 2),
+        ("BITPOS both 1 1", 560_000_000),
+        ("DEL k renamed short both", 4),
+        ("DBSIZE", 0),
+    ] {
+        assert_eq!(
+            call(nodes.next().unwrap(), line),
+            Value::Integer(reply),
+            "{line}"
+        );
     }
 }
 

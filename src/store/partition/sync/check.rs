@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, COUNTER_MAX, Clock, Dot, DotSet, RUNS_MAX, VersionVector};
 use netdb_core::object::{
-    CollectionKind, Name, ROW_NAME_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score, VALUE_BYTES_CEILING,
-    Version, VersionKind, Versions, is_field_or_member,
+    CollectionKind, Name, PAGED_BYTES_MAX, ROW_NAME_BYTES_MAX, Row, SIBLINGS_MERGED_MAX, Score,
+    VALUE_BYTES_CEILING, Version, VersionKind, Versions, is_field_or_member,
 };
 use netdb_core::placement::PartitionId;
 
@@ -219,7 +219,8 @@ fn fits(key: &[u8], version: &Version) -> bool {
     match (CollectionKind::ordered_of(key), version.part.as_deref()) {
         _ if version.added.is_some() && !is_field_or_member(key) => false,
         (_, Some(VersionKind::Paged(head))) => {
-            Name::of(key) == Name::Value && head.length as usize <= VALUE_BYTES_CEILING
+            matches!(Name::of(key), Name::Value | Name::Page)
+                && head.length as usize <= PAGED_BYTES_MAX
         }
         (None, part) => !part.is_some_and(VersionKind::is_of_ordered),
         _ if version.expire_at_ms.is_some() => false,

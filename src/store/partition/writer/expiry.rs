@@ -162,7 +162,7 @@ impl<'a> Expirer<'a> {
                 deletes.push(Planned::replacing(key, local, None, None));
             }
         }
-        self.writer.issue(deletes)
+        self.writer.issue(deletes, removal.wall_ms)
     }
 
     /// Keys whose elements expired [`MAX_DRIFT_MS`] or more ago but still have rows, of elements or

@@ -1,11 +1,14 @@
 //! Gives writes their dots: the last step of every write by this replica (PROTOCOL 3.1).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, VersionVector};
-use netdb_core::object::{PAGES_MAX, Row, SIBLINGS_MAX, SUMS_MAX, Version, Versions, pages_prefix};
+use netdb_core::clock::{Dot, Hlc, VersionVector};
+use netdb_core::object::{
+    DELETED_PAGES_MAX, PagedHead, Row, SIBLINGS_MAX, SUMS_MAX, Version, VersionKind, Versions,
+    pages_prefix, tombstone_row,
+};
 use smallvec::SmallVec;
 
 use super::Writer;
@@ -50,39 +53,50 @@ impl<'a> Planned<'a> {
         }
     }
 
-    /// The generations of pages that lose their last head by this write.
-    fn dropped_generations(&self) -> impl Iterator<Item = u64> {
+    /// The heads whose generations of pages lose their last head by this write.
+    fn dropped_heads(&self) -> impl Iterator<Item = PagedHead> {
         let after = || (self.kept.heads()).chain(self.version.as_ref().and_then(Version::head));
-        let before = self.local.versions.heads().map(|head| head.generation);
-        before.filter(move |generation| after().all(|head| head.generation != *generation))
+        let before = self.local.versions.heads();
+        before.filter(move |dropped| after().all(|head| head.generation != dropped.generation))
     }
 
     /// Whether this write replaces a string with pages.
     pub(super) fn drops_pages(&self) -> bool {
-        self.dropped_generations().next().is_some()
+        self.dropped_heads().next().is_some()
     }
 }
 
 impl Writer<'_> {
     /// Adds the deletions of the pages whose heads these writes replace. Each follows the write of its
-    /// head, so that a replica never shows a string whose pages are going.
+    /// head, so that a replica never shows a string whose pages are going. If a string has more pages than
+    /// one step deletes, its tombstone is written, or stays.
     fn with_dropped_pages<'a>(
         &self,
         planned: Vec<Planned<'a>>,
+        wall_ms: u64,
     ) -> Result<Vec<Planned<'a>>, StoreError> {
         let mut written = BTreeSet::from_iter(planned.iter().map(|write| write.key.clone()));
         let mut all = Vec::with_capacity(planned.len());
         for write in planned {
-            let mut pages = Vec::new();
-            for generation in BTreeSet::from_iter(write.dropped_generations()) {
+            let (mut rows, mut stays) = (Vec::new(), false);
+            let heads = write.dropped_heads().map(|head| (head.generation, head));
+            for (generation, head) in BTreeMap::from_iter(heads) {
                 let prefix = pages_prefix(&write.key, generation);
-                pages.append(&mut self.rows.row_names(&prefix, None, PAGES_MAX)?);
+                let mut pages = self.rows.row_names(&prefix, None, DELETED_PAGES_MAX + 1)?;
+                let has_more = pages.drain(DELETED_PAGES_MAX.min(pages.len())..).len() > 0;
+                rows.extend(pages.into_iter().map(|page| (page, None)));
+                if has_more {
+                    let name = tombstone_row(&write.key, generation);
+                    stays |= name == write.key;
+                    rows.push((name, Some(tombstone(head, wall_ms))));
+                }
             }
-            all.push(write);
-            for page in pages {
-                let local = self.rows.row(&page)?;
-                if !local.versions.is_empty() && written.insert(page.clone()) {
-                    all.push(Planned::replacing(page, local, None, None));
+            all.extend((!stays).then_some(write));
+            for (name, version) in rows {
+                let local = self.rows.row(&name)?;
+                let is_change = local.versions.is_empty() == version.is_some();
+                if is_change && written.insert(name.clone()) {
+                    all.push(Planned::replacing(name, local, version, None));
                 }
             }
         }
@@ -90,9 +104,13 @@ impl Writer<'_> {
     }
 
     /// Commits writes of different keys in one step, and returns their pushes.
-    pub(super) fn issue(&mut self, mut planned: Vec<Planned<'_>>) -> Result<Vec<Push>, StoreError> {
+    pub(super) fn issue(
+        &mut self,
+        mut planned: Vec<Planned<'_>>,
+        wall_ms: u64,
+    ) -> Result<Vec<Push>, StoreError> {
         if planned.iter().any(Planned::drops_pages) {
-            planned = self.with_dropped_pages(planned)?;
+            planned = self.with_dropped_pages(planned, wall_ms)?;
         }
         let mut pushes = Vec::with_capacity(planned.len());
         self.issue_each(&mut planned, |push| pushes.push(push))?;
@@ -197,6 +215,22 @@ impl Writer<'_> {
             written.join(context);
         }
         written
+    }
+}
+
+/// A head that never counts, and so has expired at `wall_ms`.
+fn tombstone(head: PagedHead, wall_ms: u64) -> Version {
+    let head = PagedHead {
+        is_first: false,
+        ends_at_ms: None,
+        ..head
+    };
+    Version {
+        hlc: Hlc::at(wall_ms),
+        expire_at_ms: None,
+        value: Bytes::new(),
+        part: Some(Box::new(VersionKind::Paged(head))),
+        added: None,
     }
 }
 

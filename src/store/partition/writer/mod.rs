@@ -218,7 +218,9 @@ impl<'w> Writer<'w> {
     ) -> Result<SmallVec<[Push; 1]>, StoreError> {
         let (mut planned, mut pushes) = (self.plan(key, op, known, wall_ms)?, SmallVec::new());
         if planned.as_ref().is_some_and(Planned::drops_pages) {
-            return self.issue(Vec::from_iter(planned)).map(SmallVec::from_vec);
+            return self
+                .issue(Vec::from_iter(planned), wall_ms)
+                .map(SmallVec::from_vec);
         }
         self.issue_each(planned.as_mut_slice(), |push| pushes.push(push))?;
         Ok(pushes)
@@ -252,7 +254,7 @@ impl<'w> Writer<'w> {
             }
             planned.push(write);
         }
-        self.issue(planned)
+        self.issue(planned, wall_ms)
     }
 
     /// Prepares a write; none if there is nothing to write.
@@ -490,7 +492,7 @@ impl<'w> Writer<'w> {
             }
             values.push(Planned::replacing(key, local, winner, None));
         }
-        self.issue(values)
+        self.issue(values, self.hlc.last_at(u64::MAX).wall_ms())
     }
 
     /// Whether an addition here replaces the sum of `actor`.
