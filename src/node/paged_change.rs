@@ -7,7 +7,7 @@ use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use netdb_core::object::{
-    BitField, BitStep, PAGED_BYTES_MAX, PAGED_KEY_BYTES_MAX, PagedHead, UNPAGED_BYTES_MAX, Version,
+    BitStep, PAGED_BYTES_MAX, PAGED_KEY_BYTES_MAX, PagedHead, UNPAGED_BYTES_MAX, Version,
 };
 use netdb_replication::{Change, Changed, RowLimits};
 use netdb_store::{Partition, StoreError, StringPages, Write};
@@ -133,11 +133,7 @@ impl<'a> PagedChange<'a> {
 
     /// Returns the number that the step has found.
     fn take_step(&mut self, step: &BitStep) -> Result<i64, StoreError> {
-        let start = step.field.first_byte();
-        let field = BitField {
-            offset: step.field.offset % 8,
-            ..step.field
-        };
+        let (start, field) = (step.field.first_byte(), step.field.in_first_byte());
         let mut window = Vec::with_capacity(field.reach());
         for offset in start..step.field.reach() {
             let page = self.head.page_around(offset).start;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
-use netdb_core::object::{CollectionKind, Namespace};
+use netdb_core::object::{BitField, CollectionKind, Namespace};
 use netdb_core::placement::{Keyspace, PartitionId};
 use serde::{Deserialize, Serialize};
 
@@ -219,6 +219,14 @@ pub enum Request {
         /// The key.
         key: Bytes,
     },
+    /// Like `Get`, for the numbers in some bit fields of the value. The reply has eight bytes for each
+    /// number, the highest first.
+    Bits {
+        /// The key.
+        key: Bytes,
+        /// The fields.
+        fields: Vec<BitField>,
+    },
 }
 
 /// What [`Request::Each`] reads of a key.
@@ -301,6 +309,7 @@ macro_rules! only_key {
         match $request {
             Request::Get { key }
             | Request::Slice { key, .. }
+            | Request::Bits { key, .. }
             | Request::Length { key }
             | Request::Find { key }
             | Request::Lookup { key }
@@ -378,6 +387,7 @@ impl Request {
             Self::Run { program, .. } => program.len(),
             Self::Put { value, .. } | Self::Replace { value, .. } => value.len(),
             Self::Update { change, .. } => change.bytes(),
+            Self::Bits { fields, .. } => size_of_val(fields.as_slice()),
             Self::Ask { ask, .. } => ask.bytes(),
             Self::Alter { alter, .. } => alter.bytes(),
             Self::Names { prefix, after, .. } => prefix.len() + total_len(after),
@@ -405,6 +415,7 @@ impl Request {
             self,
             Self::Get { .. }
                 | Self::Slice { .. }
+                | Self::Bits { .. }
                 | Self::Length { .. }
                 | Self::Find { .. }
                 | Self::Lookup { .. }

@@ -174,24 +174,11 @@ fn run(
     shape: fn(Vec<Value>) -> Value,
 ) -> CommandResult {
     if !steps.iter().any(BitStep::writes) {
-        let first = steps
-            .iter()
-            .map(|step| step.field.offset / 8)
-            .min()
-            .unwrap_or(0);
-        let reach = steps
-            .iter()
-            .map(|step| step.field.reach())
-            .max()
-            .unwrap_or(1);
-        let (start, end) = (first.into(), reach as i64 - 1);
-        return context.shaped(Request::Slice { key, start, end }, move |reply| {
-            let bytes = value_of(reply);
-            let found = steps.iter().map(|&BitStep { field, .. }| {
-                let offset = field.offset - first * 8;
-                BitField { offset, ..field }.read(&bytes)
-            });
-            shape(found.map(Value::Integer).collect())
+        let fields = steps.iter().map(|step| step.field).collect();
+        return context.shaped(Request::Bits { key, fields }, move |reply| {
+            let mut found = value_of(reply);
+            let numbers = steps.iter().map(|_| found.try_get_i64().unwrap_or(0));
+            shape(numbers.map(Value::Integer).collect())
         });
     }
     update(context, key, Change::Bits(steps.clone()), move |changed| {

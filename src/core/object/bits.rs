@@ -37,6 +37,13 @@ impl BitField {
         (self.offset / 8) as usize
     }
 
+    /// The same field in the bytes from its [first one](Self::first_byte) on.
+    #[must_use]
+    pub fn in_first_byte(self) -> Self {
+        let offset = self.offset % 8;
+        Self { offset, ..self }
+    }
+
     /// The bytes from the field's first one on, and how many of their bits lie behind the field.
     fn window(self, value: &[u8]) -> (u128, u32) {
         let mut window = [0; WINDOW_BYTES];

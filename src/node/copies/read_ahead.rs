@@ -8,7 +8,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 use netdb_core::object::{
-    CollectionKind, Name, VALUE_BYTES_MAX, before_hash, element_row, end_row, positions,
+    BitField, CollectionKind, Name, VALUE_BYTES_MAX, before_hash, element_row, end_row, positions,
     value_prefix, value_row,
 };
 use netdb_core::placement::{Keyspace, PartitionId};
@@ -216,17 +216,16 @@ fn read_of_key(request: &Request, partition: PartitionId, key: &Bytes) -> Vec<Ah
 /// The first and the last byte of a string that a request reads. A page is read when it is deleted.
 fn positions_read_by(request: &Request) -> Option<(i64, i64)> {
     let signed = |offset: usize| i64::try_from(offset).unwrap_or(i64::MAX);
+    let of_field = |field: &BitField| (signed(field.first_byte()), signed(field.reach()));
     Some(match request {
         Request::Slice { start, end, .. } => (*start, *end),
+        Request::Bits { fields, .. } => of_field(fields.first()?),
         Request::Update { change, .. } => match change {
             Change::Append { .. } => (-1, -1),
             Change::Overwrite { offset, bytes } => {
                 (signed(*offset), signed(offset.saturating_add(bytes.len())))
             }
-            Change::Bits(steps) => {
-                let field = steps.first()?.field;
-                (signed(field.first_byte()), signed(field.reach()))
-            }
+            Change::Bits(steps) => of_field(&steps.first()?.field),
             Change::Set { .. } | Change::Take => (0, -1),
             Change::Add { .. } | Change::End { .. } | Change::EndAfter { .. } | Change::Persist => {
                 return None;

@@ -121,9 +121,10 @@ impl<'a> Executor<'a> {
             Request::Slice { key, start, end } => {
                 return self.read(task, key, ReadQuery::Slice(start, end));
             }
+            Request::Bits { key, fields } => return self.read(task, key, ReadQuery::Bits(fields)),
             Request::Length { key } => return self.read(task, key, ReadQuery::Length),
             Request::Find { key } => {
-                match read_elements(self.copy(), &key, ReadQuery::Value, now) {
+                match read_elements(self.copy(), &key, &ReadQuery::Value, now) {
                     Err(RequestError::WrongType) => Reply::Value(None),
                     _ => return self.read(task, key, ReadQuery::Value),
                 }
@@ -297,7 +298,7 @@ impl<'a> Executor<'a> {
 
     fn read(&mut self, task: &mut Task<'_>, key: Bytes, question: ReadQuery) -> Outcome {
         let (now, partition) = (task.call.now(), self.copy());
-        if let Some(reply) = read_elements(partition, &key, question, now)? {
+        if let Some(reply) = read_elements(partition, &key, &question, now)? {
             return Ok(Some(reply));
         }
         let key = value_row(key);
@@ -320,7 +321,7 @@ impl<'a> Executor<'a> {
 }
 
 /// The reply to a read of a value if the key holds a set or hash instead.
-fn read_elements(partition: &Partition, key: &Bytes, question: ReadQuery, now: Now) -> Outcome {
+fn read_elements(partition: &Partition, key: &Bytes, question: &ReadQuery, now: Now) -> Outcome {
     // An object is the row of a value: it tells nothing about elements.
     if matches!(question, ReadQuery::Object) || !partition.keys().has_collections() {
         return Ok(None);

@@ -71,6 +71,12 @@ fn a_bitmap_may_be_as_large_as_in_redis() {
             "{line}"
         );
     }
+    call(
+        &cluster.nodes[0],
+        "BITFIELD k SET u8 3 7 SET u8 4294967295 9",
+    );
+    let found = call(&cluster.nodes[1], "BITFIELD k GET u8 3 GET u8 4294967295");
+    assert_eq!(found, Value::Array([7, 9].map(Value::Integer).into()));
 }
 
 #[test]
