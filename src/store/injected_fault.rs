@@ -252,4 +252,6 @@ pub enum InjectedFault {
     KeepFirstReport,
     /// N129: the referee stays silent while the settling of a conflict waits for a late owner (R95).
     SettleAfterWriter,
+    /// N130: a deletion that leaves pages for later steps writes no tombstone (R96).
+    ForgetPages,
 }

@@ -207,6 +207,35 @@ fn all_pages_of_an_evicted_string_go_before_the_next_key() -> Played {
 }
 
 #[test]
+fn the_pages_of_a_deleted_string_must_go_although_its_deleter_crashes() {
+    catches(
+        "deletes_leave_nothing",
+        InjectedFault::ForgetPages,
+        |world| {
+            let tail = vec![b'x'; 40 << 20].into();
+            let (key, change) = (key(0), Change::Append { tail });
+            let append = Request::Update {
+                key: key.clone(),
+                change,
+            };
+            world.request(0, append, ConsistencyLevel::Quorum)?;
+            world.cut_off(2);
+            let delete = Request::Delete { key, context: None };
+            world.request(0, delete, ConsistencyLevel::Quorum)?;
+            world.step(Fault::Crash {
+                node: 0,
+                disk: Disk::Kept,
+            });
+            world.pass(NOTICED_MS)?;
+            world.step(Fault::Start { node: 0 });
+            world.agreed(0);
+            world.pass(NOTICED_MS)?;
+            world.check(invariants::deleted)
+        },
+    );
+}
+
+#[test]
 fn a_concurrent_write_survives_an_eviction() -> Played {
     let world = &mut stage("concurrent", quiet())?;
     world.fill(0, 0..2, "old")?;

@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 119] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 120] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -139,6 +139,7 @@ impl InjectedFault {
         (Self::KeepChosenOwner, "N127", "R93"),
         (Self::KeepFirstReport, "N128", "R94"),
         (Self::SettleAfterWriter, "N129", "R95"),
+        (Self::ForgetPages, "N130", "R96"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -111,6 +111,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::KeepChosenOwner
         | InjectedFault::KeepFirstReport
         | InjectedFault::SettleAfterWriter
+        | InjectedFault::ForgetPages
         | InjectedFault::IgnoreNewStreams
         | InjectedFault::CountStalledTime
         | InjectedFault::ForgiveAtOnce

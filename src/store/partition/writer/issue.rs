@@ -69,7 +69,7 @@ impl<'a> Planned<'a> {
 impl Writer<'_> {
     /// Adds the deletions of the pages whose heads these writes replace. Each follows the write of its
     /// head, so that a replica never shows a string whose pages are going. If a string has more pages than
-    /// one step deletes, its tombstone is written, or stays.
+    /// one step deletes, its tombstone is written, or stays (R96).
     fn with_dropped_pages<'a>(
         &self,
         planned: Vec<Planned<'a>>,
@@ -85,7 +85,7 @@ impl Writer<'_> {
                 let mut pages = self.rows.row_names(&prefix, None, DELETED_PAGES_MAX + 1)?;
                 let has_more = pages.drain(DELETED_PAGES_MAX.min(pages.len())..).len() > 0;
                 rows.extend(pages.into_iter().map(|page| (page, None)));
-                if has_more {
+                if has_more && !self.rows.breaks(InjectedFault::ForgetPages) {
                     let name = tombstone_row(&write.key, generation);
                     stays |= name == write.key;
                     rows.push((name, Some(tombstone(head, wall_ms))));
