@@ -185,6 +185,7 @@ enums! {
     }
     outward {
         Self::NoTerm(partition) => RequestError::NoTerm(partition),
+        Self::ReadTooLong { length, limit } => RequestError::ValueTooLong { length, limit },
     }
     inward {
         Self::NoTerm(partition) => inner::RequestError::Undecided(partition),

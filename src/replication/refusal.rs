@@ -257,6 +257,16 @@ pub enum RequestError {
         /// How long the request waited.
         waited: Duration,
     },
+    /// A string with pages is longer than one reply may be. Nothing was changed.
+    #[error(
+        "{length} bytes are too long for one reply: read at most {limit} at once, with GETRANGE"
+    )]
+    ReadTooLong {
+        /// The bytes that were asked for.
+        length: usize,
+        /// The most bytes of one read.
+        limit: usize,
+    },
 }
 
 impl RequestError {
@@ -323,7 +333,7 @@ impl From<&StoreError> for RequestError {
     fn from(error: &StoreError) -> Self {
         match error {
             StoreError::Rebuilding(id) => Self::Rebuilding(id.0),
-            &StoreError::ReadTooLong { length, limit } => Self::ValueTooLong { length, limit },
+            &StoreError::ReadTooLong { length, limit } => Self::ReadTooLong { length, limit },
             StoreError::TooManySiblings(_)
             | StoreError::RowTooLarge(_)
             | StoreError::TooManySums

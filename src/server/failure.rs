@@ -219,6 +219,7 @@ impl From<&RequestError> for Failure {
         let code = match error {
             RequestError::KeyTooLong { .. }
             | RequestError::ValueTooLong { .. }
+            | RequestError::ReadTooLong { .. }
             | RequestError::ElementTooLong { .. }
             | RequestError::TooManyElements { .. }
             | RequestError::InSteps(_)

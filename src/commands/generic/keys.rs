@@ -138,7 +138,7 @@ async fn carry(
         .wait()
         .await
     {
-        Reply::Failed(RequestError::ValueTooLong { .. }) => None,
+        Reply::Failed(RequestError::ReadTooLong { .. }) => None,
         reply => Some(succeeded(reply)?),
     };
     if let Some(Reply::Object(object)) = inspected

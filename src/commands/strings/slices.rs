@@ -29,7 +29,7 @@ impl<'a> SlicedString<'a> {
     pub(crate) async fn open(worker: &'a Worker, key: Bytes) -> Result<Option<Self>, Failure> {
         let get = Request::Get { key: key.clone() };
         let (length, whole) = match worker.begin_part(get).wait().await {
-            Reply::Failed(RequestError::ValueTooLong { length, .. }) => (length, None),
+            Reply::Failed(RequestError::ReadTooLong { length, .. }) => (length, None),
             reply => match found(succeeded(reply)?) {
                 Some(whole) => (whole.len(), Some(whole)),
                 None => return Ok(None),

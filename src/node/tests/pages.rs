@@ -206,7 +206,7 @@ fn a_change_at_the_end_of_the_longest_bitmap_sends_one_page() {
         let whole = ask(Request::Get { key: KEY });
         assert!(matches!(
             whole,
-            Reply::Failed(RequestError::ValueTooLong { .. })
+            Reply::Failed(RequestError::ReadTooLong { .. })
         ));
     }
 }
