@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use netdb_core::object::positions;
+use netdb_core::object::{VALUE_BYTES_MAX, positions};
 use netdb_node::change::OnlyIf;
 use netdb_resp::Value;
 use netdb_runtime::aside;
@@ -203,7 +203,9 @@ fn bitop(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         let (mut is_long, mut pace) = (false, Pace::begin());
         for (n, key) in sources.into_iter().enumerate() {
             pace.step_of(n).await;
-            worker.memory().resize(combined.bytes())?;
+            // The last source is no longer held. Like a source, the result counts only if it is very long.
+            let held = combined.bytes();
+            (worker.memory()).resize(if held > 2 * VALUE_BYTES_MAX { held } else { 0 })?;
             let value = whole_string(&worker, key).await?.unwrap_or_default();
             is_long |= value.len() > QUICK_BYTES_MAX;
             aside(is_long, || combined.add(&value));

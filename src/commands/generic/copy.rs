@@ -38,7 +38,8 @@ pub(super) async fn check_absent(
     }
 }
 
-/// Sets a key's value, in slices if one request cannot carry it. Returns false if `only_if` prevented the write.
+/// Sets a key's value, in slices if one request cannot carry it. Returns false if `only_if` prevented
+/// the write.
 pub(crate) async fn put_value(
     worker: &Worker,
     key: Bytes,
