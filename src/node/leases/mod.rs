@@ -235,15 +235,16 @@ impl Leases {
     }
 
     /// Whether the copy of a partition, or each copy, has all writes that were acknowledged before a
-    /// request `arrived`. The cluster's own partition has no leases, and always counts.
+    /// request `arrived`. The cluster's own partition has no leases, and always counts. Every node reads
+    /// that partition once a minute, which must not end its idleness.
     pub(crate) fn is_current(&self, id: Option<PartitionId>, arrived: Instant) -> bool {
-        if !self.is_used.load(Ordering::Relaxed) {
-            self.is_used.store(true, Ordering::Relaxed);
-        }
         let until = match id {
             None => Some(&self.all_current_until),
             Some(id) => self.of(id).map(|of| &of.current_until),
         };
+        if until.is_some() && !self.is_used.load(Ordering::Relaxed) {
+            self.is_used.store(true, Ordering::Relaxed);
+        }
         until.is_none_or(|until| micros(arrived) < until.load(Ordering::Acquire))
     }
 

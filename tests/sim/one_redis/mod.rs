@@ -9,8 +9,10 @@ mod recovery;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_core::placement::Phase;
-use netdb_node::replication::{Call, Consistency, PeerMessage, Reply, Request, WithinGroup};
+use netdb_core::placement::{Phase, SYSTEM_KEY};
+use netdb_node::replication::{
+    Call, Consistency, ConsistencyLevel, PeerMessage, Reply, Request, WithinGroup,
+};
 use netdb_store::InjectedFault;
 
 use crate::canaries::{Played, notices, play, quiet, sharded, with};
@@ -228,6 +230,25 @@ fn a_promise_after_an_excuse_must_bring_the_clocks() {
         world.net.leak = rows_are_lost(node);
         world.command(node, Get).map(drop)
     });
+}
+
+/// Every node reads the cluster's own records once a minute, and then asked for leases for ten seconds.
+#[test]
+fn a_read_of_the_system_partition_leaves_a_node_idle() {
+    let story = |world: &mut World| {
+        let [node, ..] = world.warm_up()?;
+        world.pass(15_000)?;
+        let key = [SYSTEM_KEY, b"users"].concat().into();
+        world.request(node, Request::Find { key }, ConsistencyLevel::Quorum)?;
+        world.net.backlog = Duration::from_millis(150);
+        world.pass(2_000)?;
+        assert_eq!(world.lease_answers_for(node).count(), 0);
+        world.request(node, Get.request("k".into()), ConsistencyLevel::Quorum)?;
+        world.pass(2_000)?;
+        assert_ne!(world.lease_answers_for(node).count(), 0);
+        Ok(())
+    };
+    play("idle", quiet(), story).expect("it holds");
 }
 
 #[test]
