@@ -61,7 +61,7 @@ CALM_SECONDS = 1  # before a fault, so that every node has a lease, and after th
 STALL_SECONDS = 0.4
 SLOW_SECONDS = 0.2  # half a stall
 QUIET_SECONDS = 15  # a node lets its lease end after 10
-IDLE_SECONDS = 10  # ten rounds of anti-entropy
+IDLE_SECONDS = 60  # a node does some work only once a minute
 IDLE_COUNTERS = ("udp_bytes_sent", "peer_bytes_sent", "udp_datagrams_sent", "peer_messages_sent")
 # Ends with its parent, however that ends.
 BUSY_LOOP = """
