@@ -304,7 +304,7 @@ pub(super) fn of_member(
     let Some(score) = score else {
         return Ok(Reply::Ranked(None));
     };
-    let mut rank = view.rank(&score.sort_key(member))?;
+    let mut rank = view.rank(&Vec::from_iter(score.sort_key(member)))?;
     if from == Side::Last {
         rank = view.count()?.saturating_sub(rank + 1);
     }

@@ -80,21 +80,29 @@ pub struct OrderHead {
 
 impl OrderHead {
     pub(super) fn add(&mut self, row: &Contribution) {
-        let (low, high) = if self.rows == 0 {
-            (u64::MAX, 0)
-        } else {
-            self.ordinals
+        let added = Self {
+            rows: 1,
+            shown: row.shown.is_some().into(),
+            fingerprint: row.fingerprint,
+            ordinals: (row.ordinal, row.ordinal),
+            ..Self::default()
         };
-        self.ordinals = (low.min(row.ordinal), high.max(row.ordinal));
-        self.rows += 1;
-        self.shown += u64::from(row.shown.is_some());
-        self.fingerprint = self.fingerprint.wrapping_add(row.fingerprint);
+        self.replace(&Self::default(), &added);
     }
 
-    pub(super) fn remove(&mut self, row: &Contribution) {
-        self.rows = self.rows.saturating_sub(1);
-        self.shown = self.shown.saturating_sub(u64::from(row.shown.is_some()));
-        self.fingerprint = self.fingerprint.wrapping_sub(row.fingerprint);
+    /// Takes out the sums of some rows, and adds the sums of others.
+    pub(super) fn replace(&mut self, removed: &Self, added: &Self) {
+        let left = self.rows.saturating_sub(removed.rows);
+        let ((low, high), (added_low, added_high)) = (self.ordinals, added.ordinals);
+        if left == 0 {
+            self.ordinals = added.ordinals;
+        } else if added.rows > 0 {
+            self.ordinals = (low.min(added_low), high.max(added_high));
+        }
+        self.rows = left + added.rows;
+        self.shown = self.shown.saturating_sub(removed.shown) + added.shown;
+        let fingerprint = self.fingerprint.wrapping_sub(removed.fingerprint);
+        self.fingerprint = fingerprint.wrapping_add(added.fingerprint);
     }
 
     pub(super) fn record(self) -> Option<OrderRecord> {
@@ -183,11 +191,14 @@ pub(super) fn block_name(collection: &[u8], number: u64) -> SmallVec<[u8; 64]> {
     name
 }
 
+/// Most sort keys are short, and so take no allocation.
+type SortKey = SmallVec<[u8; 64]>;
+
 /// What the index knows of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Contribution {
     /// The sort key and the time of the last write, unless the element is hidden.
-    pub(super) shown: Option<(Bytes, u64)>,
+    pub(super) shown: Option<(SortKey, u64)>,
     pub(super) claims: u64,
     pub(super) fingerprint: u64,
     pub(super) ordinal: u64,
@@ -195,7 +206,7 @@ pub(super) struct Contribution {
 
 impl Contribution {
     /// None unless the row has versions and belongs to an ordered collection.
-    pub(super) fn of(name: &Bytes, row: &Row) -> Option<Self> {
+    pub(super) fn of(name: &[u8], row: &Row) -> Option<Self> {
         let kind = CollectionKind::ordered_of(name).filter(|_| !row.versions.is_empty())?;
         let Name::Element {
             collection,
@@ -207,9 +218,9 @@ impl Contribution {
         };
         let shown = row.versions.ordered_value().and_then(|version| {
             let key = match kind {
-                CollectionKind::List => name.slice(collection.len()..),
-                CollectionKind::Stream => name.slice_ref(element),
-                _ => Score::of_value(&version.value)?.sort_key(element).into(),
+                CollectionKind::List => SortKey::from_slice(&name[collection.len()..]),
+                CollectionKind::Stream => SortKey::from_slice(element),
+                _ => Score::of_value(&version.value)?.sort_key(element).collect(),
             };
             Some((key, version.hlc.wall_ms()))
         });

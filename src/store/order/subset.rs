@@ -8,6 +8,7 @@ use netdb_core::object::Row;
 use super::OrderTree;
 use super::index::OrderIndex;
 use super::records::{Contribution, OrderRecord};
+use super::update::TreeChange;
 use crate::engine::EngineError;
 
 /// A tree in memory, of the rows that it was given.
@@ -34,7 +35,9 @@ impl SubsetOrder {
             return Ok(());
         }
         let mut tree = OrderTree::open(self, collection.clone(), 0)?;
-        tree.replace(&[[before, after]])?;
+        let mut change = TreeChange::default();
+        change.replace(before.as_ref(), after.as_ref());
+        tree.replace(change)?;
         for (name, record) in tree.into_changed() {
             match record {
                 Some(record) => self.records.insert(name, record),

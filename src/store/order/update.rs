@@ -15,7 +15,7 @@ use netdb_core::placement::Keyspace;
 use super::OrderTree;
 use super::block::{BlockSlot, OrderBlock, Weight};
 use super::index::{OrderIndex, broken};
-use super::records::{Contribution, OrderRecord, TALLY, block_name};
+use super::records::{Contribution, OrderHead, OrderRecord, TALLY, block_name};
 use crate::derived::{Index, IndexChange, Totals};
 use crate::engine::EngineError;
 use crate::weights::CollectionShape;
@@ -23,9 +23,9 @@ use crate::weights::CollectionShape;
 /// The most keys that one descent changes. More would make a block very large before it is split.
 const KEYS_AT_ONCE: usize = 1024;
 
-/// The changed rows of one batch, by collection: each as it was and as it will be.
+/// What the rows of one batch change in the order index, by collection.
 #[derive(Debug, Default)]
-pub struct OrderUpdate(BTreeMap<Bytes, Vec<[Option<Contribution>; 2]>>);
+pub struct OrderUpdate(BTreeMap<Bytes, TreeChange>);
 
 impl OrderUpdate {
     /// Notes that `after` replaces `before`.
@@ -33,14 +33,15 @@ impl OrderUpdate {
         if CollectionKind::ordered_of(name).is_none() {
             return;
         }
-        let both = [before, after].map(|row| Contribution::of(name, row?));
-        if both[0] != both[1]
+        let [before, after] = [before, after].map(|row| Contribution::of(name, row?));
+        if before != after
             && let Some(collection) = Name::collection_of(name)
         {
-            match self.0.get_mut(collection) {
-                Some(rows) => rows.push(both),
-                None => drop(self.0.insert(name.slice_ref(collection), vec![both])),
-            }
+            let change = match self.0.get_mut(collection) {
+                Some(change) => change,
+                None => self.0.entry(name.slice_ref(collection)).or_default(),
+            };
+            change.replace(before.as_ref(), after.as_ref());
         }
     }
 
@@ -56,15 +57,12 @@ impl OrderUpdate {
             return Ok(());
         }
         let mut tally = index.tally()?;
-        for (collection, rows) in self.0 {
+        for (collection, change) in self.0 {
             let mut tree = OrderTree::open(index, collection.clone(), 0)?;
             let (rows_before, had_rows) = (tree.head.rows, tree.head.rows > 0);
             tally.count(&collection, &tree.head, -1);
-            for [before, after] in &rows {
-                let claims = |row: &Option<Contribution>| row.as_ref().map_or(0, |row| row.claims);
-                tally.claims = tally.claims.saturating_sub(claims(before)) + claims(after);
-            }
-            tree.replace(&rows)?;
+            tally.claims = tally.claims.saturating_add_signed(change.claims);
+            tree.replace(change)?;
             tally.count(&collection, &tree.head, 1);
             let rows_after = tree.head.rows;
             let records = tree.into_changed();
@@ -86,6 +84,39 @@ impl OrderUpdate {
     }
 }
 
+/// What changed rows do to the tree of one collection. Only sums and sort keys are kept, because one
+/// decision may change a million rows.
+#[derive(Debug, Default)]
+pub(super) struct TreeChange {
+    /// The sums over the rows as they were, and as they will be.
+    removed: OrderHead,
+    added: OrderHead,
+    claims: i64,
+    /// The removed and added sort keys, one after the other.
+    key_bytes: Vec<u8>,
+    /// The length of each of those keys, and the time of its write if the key is added.
+    keys: Vec<(usize, Option<u64>)>,
+}
+
+impl TreeChange {
+    /// Notes a row as it was and as it will be.
+    pub(super) fn replace(&mut self, before: Option<&Contribution>, after: Option<&Contribution>) {
+        let claims = |row: Option<&Contribution>| row.map_or(0, |row| row.claims.cast_signed());
+        self.claims += claims(after) - claims(before);
+        before.inspect(|row| self.removed.add(row));
+        after.inspect(|row| self.added.add(row));
+        let [before, after] = [before, after].map(|row| row?.shown.as_ref());
+        if before != after {
+            let before = before.map(|(key, _)| (key, None));
+            let after = after.map(|(key, written_ms)| (key, Some(*written_ms)));
+            for (key, written_ms) in before.into_iter().chain(after) {
+                self.key_bytes.extend_from_slice(key);
+                self.keys.push((key.len(), written_ms));
+            }
+        }
+    }
+}
+
 /// A sort key that is removed, or added with the time of its write.
 type KeyChange<'a> = (&'a [u8], Option<u64>);
 
@@ -93,21 +124,13 @@ type KeyChange<'a> = (&'a [u8], Option<u64>);
 type Edges = (bool, bool);
 
 impl OrderTree<'_> {
-    /// Changes the head and the blocks for rows that are given as they were and as they will be.
-    pub(super) fn replace(
-        &mut self,
-        rows: &[[Option<Contribution>; 2]],
-    ) -> Result<(), EngineError> {
-        let mut keys = Vec::with_capacity(rows.len());
-        for [before, after] in rows {
-            before.iter().for_each(|row| self.head.remove(row));
-            after.iter().for_each(|row| self.head.add(row));
-            let [before, after] = [before, after].map(|row| row.as_ref()?.shown.as_ref());
-            if before != after {
-                keys.extend(before.map(|(key, _)| (&key[..], None)));
-                keys.extend(after.map(|(key, ms)| (&key[..], Some(*ms))));
-            }
-        }
+    /// Changes the head and the blocks.
+    pub(super) fn replace(&mut self, change: TreeChange) -> Result<(), EngineError> {
+        self.head.replace(&change.removed, &change.added);
+        let mut rest = &change.key_bytes[..];
+        let mut keys = Vec::from_iter(change.keys.into_iter().map(|(length, written_ms)| {
+            (rest.split_off(..length).unwrap_or_default(), written_ms)
+        }));
         keys.sort_unstable();
         (keys.chunks(KEYS_AT_ONCE)).try_for_each(|keys| self.change(keys))
     }

@@ -55,8 +55,8 @@ impl Score {
     }
 
     /// Bytes that sort as the members of a sorted set do: the score, then the name.
-    pub fn sort_key(self, member: &[u8]) -> Vec<u8> {
-        [&self.0.to_be_bytes(), member].concat()
+    pub fn sort_key(self, member: &[u8]) -> impl Iterator<Item = u8> {
+        (self.0.to_be_bytes().into_iter()).chain(member.iter().copied())
     }
 
     /// An integer with the order of the scores. It is neither 0 nor the largest one.
