@@ -262,8 +262,11 @@ impl ValueQuery {
                 if is_full {
                     return Err(RdbError::TooMuch(TEXT_BYTES_MAX, "bytes in one string"));
                 }
-                self.value
-                    .extend(vec![RdbPart::Text(slices.concat().into())])?;
+                let text = match &slices[..] {
+                    [only] => only.clone(),
+                    several => several.concat().into(),
+                };
+                self.value.extend(vec![RdbPart::Text(text)])?;
                 ValueQuestion::Expiry
             }
             ValueQuestion::Items => {
