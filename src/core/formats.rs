@@ -69,9 +69,22 @@ pub const BACKUP_SETTINGS: u64 = 8;
 /// The format with both settings and slots.
 pub const BACKUP_SETTINGS_SLOTS: u64 = 9;
 
-/// What a string with pages adds to the format of its backup: 6 to 9 become 14 to 17. In the formats
-/// 10 to 13, all pages [grow with their offset](crate::object::PagedHead::has_growing_pages).
+/// What a string with pages adds to the format of its backup: 6 to 9 become 14 to 17.
 pub const BACKUP_PAGES_RAISE: u64 = 8;
+
+/// What was added while all pages [grew with their offset](crate::object::PagedHead::has_growing_pages).
+const BACKUP_GROWING_PAGES_RAISE: u64 = 4;
+
+/// The format that a backup would have without strings with pages.
+pub fn backup_without_pages(format: u64) -> u64 {
+    if format > BACKUP_SETTINGS_SLOTS + BACKUP_GROWING_PAGES_RAISE {
+        format - BACKUP_PAGES_RAISE
+    } else if format > BACKUP_SETTINGS_SLOTS {
+        format - BACKUP_GROWING_PAGES_RAISE
+    } else {
+        format
+    }
+}
 
 /// The payloads of `DUMP` that are not in the format of Redis.
 pub const DUMP: Format = only("payload of DUMP", 1);

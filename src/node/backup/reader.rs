@@ -1,7 +1,7 @@
 //! Reads a backup: takes the bytes of the file and returns checked parts.
 
 use bytes::{Buf, Bytes, BytesMut};
-use netdb_core::formats::{BACKUP, BACKUP_PAGES_RAISE};
+use netdb_core::formats::{BACKUP, BACKUP_PAGES_RAISE, backup_without_pages};
 
 use super::check::{BackupSize, Checker};
 use super::error::{Damage, Flaw};
@@ -190,11 +190,7 @@ impl BackupReader {
         let format = buffer.get_u16_le().into();
         BACKUP.check(format)?;
         self.position.at += PREAMBLE_BYTES as u64;
-        Ok(Some(match format {
-            10..=13 => format - 4,
-            14.. => format - BACKUP_PAGES_RAISE,
-            _ => format,
-        }))
+        Ok(Some(backup_without_pages(format)))
     }
 }
 
