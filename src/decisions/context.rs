@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::ops::Deref;
 use std::time::Duration;
 
-use netdb_core::clock::{ActorId, Clock, DotSet, NodeId};
+use netdb_core::clock::{Clock, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{
@@ -162,14 +162,6 @@ impl<'a> StepContext<'a> {
     /// The messages that this node has sent to itself since the last call.
     pub(crate) fn take_own(&mut self) -> Vec<WithinGroup> {
         std::mem::take(&mut self.output.own)
-    }
-
-    /// A new actor for the writes of the group named `group`.
-    pub(crate) fn new_actor(&self, group: NodeId) -> ActorId {
-        ActorId {
-            node: group,
-            incarnation: self.random(),
-        }
     }
 
     /// Where and when a request runs on a draft in this step.

@@ -270,8 +270,8 @@ impl CausalSession {
         if written.is_cut {
             return;
         }
-        // Nodes draw their incarnations at random, so these are as good as a hash.
-        let hash = |(_, dot): &(PartitionId, Dot)| dot.actor.incarnation;
+        // Incarnations are random, but those of one process share their low bits.
+        let hash = |(of, dot): &(PartitionId, Dot)| dot.actor.incarnation ^ u64::from(of.0);
         let is_it = |(of, last): &(PartitionId, Dot)| (*of, last.actor) == (partition, dot.actor);
         let new = (partition, dot);
         if let Some((_, last)) = written.last.find_mut(hash(&new), is_it) {

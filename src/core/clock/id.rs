@@ -36,6 +36,17 @@ pub struct ActorId {
     pub incarnation: u64,
 }
 
+impl ActorId {
+    /// One of several actors that are drawn together, such as one for each partition. The encodings of
+    /// such actors differ only in their last bytes, so the journal compresses them.
+    pub fn numbered(self, number: u16) -> Self {
+        Self {
+            incarnation: self.incarnation ^ u64::from(number).swap_bytes(),
+            ..self
+        }
+    }
+}
+
 impl fmt::Debug for ActorId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{:016x}", self.node, self.incarnation)

@@ -1,7 +1,7 @@
 //! The primary's drafts of its partitions: its copies, with the decisions that are not committed.
 //! Nothing else sees these decisions.
 //!
-//! The dots of these decisions belong to an actor that the primary chooses at random for its term.
+//! The dots of these decisions belong to actors that the primary chooses at random for its term.
 //! A log keeps a prefix of each term, so a discarded entry leaves no gap, and no dot is issued
 //! twice whatever a disk loses.
 
@@ -40,7 +40,8 @@ pub(crate) enum NoDraft {
 /// The primary's drafts, and the dots that it has issued in this term.
 #[derive(Default)]
 pub(crate) struct DraftsAhead {
-    group: NodeId,
+    /// The actor from which those of the partitions are [numbered](ActorId::numbered).
+    term_actor: ActorId,
     /// The drafts that no turn is using.
     drafts: BTreeMap<PartitionId, Box<PartitionDraft>>,
     issued: BTreeMap<PartitionId, Issued>,
@@ -49,9 +50,12 @@ pub(crate) struct DraftsAhead {
 }
 
 impl DraftsAhead {
-    pub(crate) fn new(group: NodeId) -> Self {
+    pub(crate) fn new(context: &StepContext<'_>, group: NodeId) -> Self {
         Self {
-            group,
+            term_actor: ActorId {
+                node: group,
+                incarnation: context.random(),
+            },
             ..Self::default()
         }
     }
@@ -94,7 +98,7 @@ impl DraftsAhead {
             return Ok((draft, policy));
         }
         let issued = self.issued.entry(id).or_insert_with(|| Issued {
-            actor: context.new_actor(self.group),
+            actor: self.term_actor.numbered(id.0),
             last: (0, 0),
             bytes: 0,
         });

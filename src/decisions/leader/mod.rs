@@ -158,7 +158,7 @@ impl Leadership {
             term: raft.term(),
             first_index: raft.last_index(),
             unparked: context.awake,
-            drafts: DraftsAhead::new(group.name),
+            drafts: DraftsAhead::new(context, group.name),
             untold: context.scope.partitions(context.keyspace).collect(),
             advanced: context.awake,
             was_ready: context.awake,

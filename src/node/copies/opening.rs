@@ -43,15 +43,15 @@ impl Copies {
         let [changes, system_changes] = [Arc::<Changes>::default(), Arc::default()];
         let count = usize::from(options.keyspace.partitions).min(SHARDS_MAX);
         let mut shards: Vec<_> = (0..count).map(|_| Partitions::new()).collect();
+        let actor = new_actor(view.me, &mut rng);
         for id in options.keyspace.all_and_system() {
             let told = if id == SYSTEM {
                 &system_changes
             } else {
                 &changes
             };
-            let mut partition =
-                Partition::open(id, new_actor(view.me, &mut rng), engine.clone(), options)?
-                    .telling(told.clone());
+            let mut partition = Partition::open(id, actor.numbered(id.0), engine.clone(), options)?
+                .telling(told.clone());
             // A repair may have marked a missing partition as complete; mark it incomplete again.
             if is_new || partition.clock().is_empty() && !view.group(id).should_hold {
                 partition.presume_rebuilding();
@@ -98,11 +98,11 @@ impl Copies {
         engine: &Arc<dyn Engine>,
         mut rng: SmallRng,
     ) -> Result<(), StoreError> {
-        let mut fresh = Vec::new();
+        let (actor, mut fresh) = (new_actor(self.me, &mut rng), Vec::new());
         for shard in self.each_shard() {
             let opened = shard
                 .partitions()
-                .map(|partition| partition.reopened(new_actor(self.me, &mut rng), engine.clone()));
+                .map(|copy| copy.reopened(actor.numbered(copy.id().0), engine.clone()));
             fresh.push(opened.collect::<Result<Vec<_>, _>>()?);
         }
         self.storage.replace_engine(engine.clone());
