@@ -30,6 +30,10 @@ const RESULTS_MAX: usize = 4_096;
 /// working links are given up after ten seconds.
 const UNSEEN_MAX: Duration = Duration::from_secs(10);
 
+/// For how long writers wait until the settling of their conflict is visible. By then a late owner is
+/// excused, unless the primary has lost its majority, and plain writes must not wait for a failover.
+const SETTLING_MAX: Duration = Duration::from_millis(750);
+
 /// A decision whose client has not been told.
 pub(crate) struct Release {
     pub(crate) index: u64,
@@ -65,7 +69,7 @@ impl Releases {
         self.waiting.insert(at, release);
     }
 
-    /// Has plain writes confirmed when the decision with this index and ticket is visible, or overdue.
+    /// Has plain writes confirmed when the decision with this index and ticket is visible, or given up.
     pub(crate) fn add_overlaps(&mut self, index: u64, ticket: Ticket, overlaps: Vec<Overlap>) {
         self.add(Release {
             index,
@@ -130,7 +134,7 @@ impl Releases {
         let others: Vec<_> = others.collect();
         let (applied, mut told): (Vec<_>, Vec<_>) = (self.waiting.drain(..count).collect(), vec![]);
         let (replica, model) = (context.replica, context.scope.model(context.view));
-        let delay = replica.recent_delay(context.now.mono);
+        let slack = replica.recent_delay(context.now.mono) + time_for_pending(raft);
         let (mut kept, mut last_fate) = (Vec::new(), None);
         for mut one in applied {
             let waited = awake.since(*one.applied.get_or_insert(awake));
@@ -148,7 +152,7 @@ impl Releases {
             one.confirmed.take_if(|(before, _)| *before != count);
             let by = &|id| others.iter().filter(has_it).any(|(of, ..)| *of == id);
             let at = one.confirmed.get_or_insert((count, context.now.mono)).1;
-            let is_overdue = waited >= LATE_AFTER + delay + time_for_pending(raft);
+            let is_overdue = waited >= LATE_AFTER + slack;
             let decision = Confirmed { by, at, is_overdue };
             // The decisions of one entry and level become visible together.
             let is_visible = match last_fate {
@@ -160,7 +164,7 @@ impl Releases {
             last_fate = Some(((one.index, one.level), is_visible));
             let awaits_owners = confirmed < needed && waited < timeout;
             let is_unseen = !is_visible && waited < timeout + UNSEEN_MAX;
-            if (awaits_owners || is_unseen) && may_wait(&mut one, context, is_overdue) {
+            if (awaits_owners || is_unseen) && may_wait(&mut one, context, slack) {
                 kept.push(one);
                 continue;
             }
@@ -233,17 +237,22 @@ impl Releases {
     }
 }
 
-/// Whether a decision may go on waiting for owners. A writer gives up a silent referee and would
-/// answer without its count, so writers are told to wait, and are confirmed at last (R95).
-fn may_wait(release: &mut Release, context: &mut StepContext<'_>, is_overdue: bool) -> bool {
-    if release.overlaps.is_empty() || context.breaks(InjectedFault::SettleAfterWriter) {
+/// Whether a decision may go on waiting for owners. A writer gives up a silent referee, and would answer
+/// without its count and before the losing versions are gone everywhere. So writers are told to wait (R95).
+fn may_wait(release: &mut Release, context: &mut StepContext<'_>, slack: Duration) -> bool {
+    let Some(applied) = release.applied.filter(|_| !release.overlaps.is_empty()) else {
         return true;
+    };
+    if context.has_passed(SETTLING_MAX + slack, applied) {
+        return false;
     }
-    let is_slow = (release.applied).is_some_and(|at| context.has_passed(SETTLING_PAUSE, at));
-    if is_slow && !is_overdue && context.every(SETTLING_PAUSE, &mut release.prolonged) {
+    if context.has_passed(SETTLING_PAUSE, applied)
+        && !context.breaks(InjectedFault::SettleAfterWriter)
+        && context.every(SETTLING_PAUSE, &mut release.prolonged)
+    {
         for overlap in &release.overlaps {
             context.replica.prolong_overlap(context.call(), overlap);
         }
     }
-    !is_overdue
+    true
 }

@@ -516,6 +516,29 @@ fn a_writer_must_get_its_count_although_an_owner_lacks_the_settling() {
     });
 }
 
+/// One owner gets the pushes of a conflict, but not the entry that removes the loser.
+#[test]
+fn a_deletion_waits_until_no_owner_shows_the_value_that_lost_to_it() {
+    let profile = Profile {
+        has_strikes: true,
+        ..quiet()
+    };
+    let played = play("settling", profile, |world| {
+        let [primary, node, other] = world.warm_up()?;
+        world.command(node, Del)?;
+        world.command(node, SetField(1))?;
+        world.net.leak = Some(Leak(Some(other), |message| {
+            matches!(message, PeerMessage::Group(_))
+        }));
+        world.send_to_pool(0, &[(primary, SetField(2)), (node, Del)]);
+        while world.is_pool_client_waiting(0) {
+            world.pass(1)?;
+        }
+        world.command(other, GetField).map(drop)
+    });
+    played.expect("it holds");
+}
+
 #[test]
 fn a_delta_must_wait_for_the_pushes_of_its_writes() {
     let profiles = with(InjectedFault::OvertakePushes, quiet());
