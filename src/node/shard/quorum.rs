@@ -672,15 +672,12 @@ impl Quorums {
             return (id, None);
         }
         let (push, group) = (Arc::new(push), group.at(task.consistency.write));
-        let first = KeptWrite::Push(push.clone(), durability, review);
+        let kept = KeptWrite::Push(push.clone(), durability, review);
         for peer in &group.pushed {
-            task.call.send(*peer, first.message(id));
+            task.call.send(*peer, kept.message(id));
         }
         task.call.push_to_each(&group.relays, &push);
-        (
-            id,
-            Some(KeptWrite::Push(push, durability, review.when_late())),
-        )
+        (id, Some(kept))
     }
 
     /// Replies `done` once the disk has what is committed, as far as `needs` asks for that.
