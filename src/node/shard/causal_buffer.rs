@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use netdb_core::clock::ActorId;
 use netdb_core::machine::Instant;
-use netdb_replication::View;
+use netdb_core::object::Name;
+use netdb_replication::{Review, View};
 use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
@@ -30,8 +31,7 @@ const VALUE_BYTES_MAX: usize = 64 * 1024;
 pub(crate) struct CausalBuffer(Vec<(Instant, PushBatch)>);
 
 impl CausalBuffer {
-    /// Takes the pushes out of a batch that must wait. The pushes of one request have the same
-    /// predecessors, so they stay together.
+    /// Takes the pushes out of a batch that must wait.
     pub(crate) fn hold_early(
         &mut self,
         now: Instant,
@@ -97,8 +97,17 @@ fn count_ready(view: &View, copy: &Partition, pushes: &[ReceivedPush]) -> usize 
         Some(run @ [first, ..])
             if !lacks(first.push.dot.actor, first.push.dot.n.saturating_sub(1)) =>
         {
-            run.partition_point(|one| has_others(&one.push))
+            let requests = run.chunk_by(are_of_one_deletion);
+            let ready = requests.take_while(|own| own.iter().all(|one| has_others(&one.push)));
+            ready.map(<[_]>::len).sum()
         }
         _ => 0,
     }
+}
+
+/// Whether two neighbouring pushes delete one collection. The pushes of other requests all have the same
+/// predecessors, but a deletion may take an element that its writer has got ahead of earlier writes.
+fn are_of_one_deletion(one: &ReceivedPush, next: &ReceivedPush) -> bool {
+    one.review == Review::Deletion
+        && Name::collection_of(&one.push.key).is_some_and(|of| next.push.key.starts_with(of))
 }

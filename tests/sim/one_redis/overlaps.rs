@@ -20,6 +20,7 @@ use crate::clients::pool::Command::{
     Remove, Set, SetField,
 };
 use crate::clients::pool::IGNORED;
+use crate::hold;
 use crate::plan::Profile;
 use crate::regions::regions;
 use crate::world::World;
@@ -673,6 +674,34 @@ fn a_push_that_is_sent_again_must_get_its_first_count() {
             },
         );
     }
+}
+
+/// The first pushes of the deletion are lost with their stream.
+#[test]
+fn a_deletion_that_is_sent_again_takes_the_item_of_a_push_that_has_counted_the_list() {
+    let profile = Profile {
+        has_strikes: true,
+        ..quiet()
+    };
+    let played = play("deletion-again", profile, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        world.command(node, Del)?;
+        world.command(node, Push)?;
+        world.net.leak = rows_are_lost(node);
+        world.send_to_pool(0, &[(node, Del), (primary, Push)]);
+        world.pass(20)?;
+        world.net.leak = None;
+        world.strike(node, Strike::Reset, Duration::ZERO);
+        world.pass(1_000)?;
+        world.command(primary, Length).map(drop)
+    });
+    played.expect("it holds");
+}
+
+/// The deleting node has got an item ahead of an earlier write of the item's writer.
+#[test]
+fn the_referee_holds_the_pushes_of_a_deletion_together() {
+    hold("strikes", &Profile::strikes(), [12_656]);
 }
 
 /// A client pipelines a `SET` and a decision, and the push of the `SET` reaches the primary late.
