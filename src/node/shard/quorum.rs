@@ -256,8 +256,11 @@ impl Quorums {
         for of_request in unanswered
             .chunk_by(|(_, one), (_, next)| one.payload().part_of.is_with(&next.payload().part_of))
         {
+            let asker = (of_request.first()).and_then(|(_, wait)| wait.payload().part_of.asker());
+            let report = asker.and_then(|asker| self.reports.again(self.me, asker));
+            call.extend(report.map(|message| Effect::Send { to: peer, message }));
             let messages = of_request.iter().filter_map(|(id, wait)| {
-                let may_be_withdrawn = wait.payload().part_of.asker().is_some()
+                let may_be_withdrawn = asker.is_some()
                     && now.since(wait.since()) >= LATE_AFTER
                     && !self.leases.breaks(InjectedFault::ReviewWithdrawnRuns);
                 Some((wait.payload().kept_for(view, peer)?).message_again(*id, may_be_withdrawn))

@@ -71,6 +71,14 @@ impl KeptReports {
         }
     }
 
+    /// This node's latest report of an attempt, for an owner that may have lost it with a stream.
+    pub(super) fn again(&self, me: NodeId, asker: Asker) -> Option<PeerMessage> {
+        let Asker { node, forward } = asker;
+        let mut own = self.reports.of(me)?.iter();
+        let last = own.rfind(|one| (one.asker, one.forward) == (node, forward))?;
+        Some(PeerMessage::RanFor(node, forward, last.reply.clone()))
+    }
+
     pub(crate) fn add(
         &mut self,
         came: Instant,

@@ -210,6 +210,33 @@ fn an_asker_must_return_to_the_primary() {
     });
 }
 
+/// The first run loses its report and its pushes, and reaches the next owner on a new stream.
+#[test]
+fn a_push_that_is_sent_again_brings_its_report() {
+    let played = play("report-again", sharded(), |world| {
+        let [primary, second, _, outsider] = world.warm_up_sharded()?;
+        world.command(outsider, Del)?;
+        world.plan.profile.has_strikes = true;
+        world.net.leak = Some(Leak(Some(primary), |message| {
+            use PeerMessage::{Push, Ran, RanFor};
+            matches!(message, Push { .. } | Ran(..) | RanFor(..))
+        }));
+        world.send_to_pool(0, &[(outsider, SetField(1))]);
+        world.pass(20)?;
+        world.net.leak = Some(Leak(Some(outsider), |message| {
+            matches!(message, PeerMessage::Forwarded(..))
+        }));
+        world.strike(primary, Strike::Reset, Duration::ZERO);
+        world.pass(100)?;
+        world.crash(primary, Disk::Kept);
+        world.net.leak = None;
+        world.pass(1_500)?;
+        assert!(!world.is_pool_client_waiting(0));
+        world.command(second, GetField).map(drop)
+    });
+    played.expect("it holds");
+}
+
 #[test]
 fn an_owner_must_report_a_corrected_reply() {
     let profiles = with(InjectedFault::KeepFirstReport, sharded());
