@@ -75,6 +75,10 @@ impl Giver {
         self.asked
     }
 
+    pub(super) fn answered(&self) -> Option<Instant> {
+        self.answered
+    }
+
     pub(super) fn owes_answer(&self) -> bool {
         self.answered < self.asked
     }

@@ -621,6 +621,17 @@ impl Leases {
         self.state.lock().has_failed(id)
     }
 
+    /// Whether a member has failed while this node has been running and has heard another member (R75).
+    pub(crate) fn is_to_blame(&self, now: Instant, id: NodeId) -> bool {
+        self.breaks(InjectedFault::BlameAfterAbsence)
+            || !self.has_stalled_within(now, SILENCE) && self.state.lock().has_failed_alone(id)
+    }
+
+    /// Whether a member has answered a request that was sent at or after a time.
+    pub(crate) fn has_answered_since(&self, id: NodeId, since: Instant) -> bool {
+        self.state.lock().answered(id) >= Some(since)
+    }
+
     /// Withdraws all writes that were forwarded to an owner. Returns the epoch of later ones.
     pub(crate) fn withdraw(&self, id: NodeId) -> u64 {
         self.state.lock().promises().withdraw(id)

@@ -467,6 +467,19 @@ impl LeaseState {
         !self.view.reachable.contains(&id) || self.givers.get(&id).is_some_and(Giver::is_late)
     }
 
+    /// Whether a member has failed, and another one has missed no request.
+    pub(super) fn has_failed_alone(&self, id: NodeId) -> bool {
+        let is_heard = |(other, giver): (&NodeId, &Giver)| {
+            self.view.reachable.contains(other) && !giver.was_missed()
+        };
+        self.has_failed(id) && self.givers.iter().any(is_heard)
+    }
+
+    /// When the last request was sent that a member has answered.
+    pub(super) fn answered(&self, id: NodeId) -> Option<Instant> {
+        self.givers.get(&id)?.answered()
+    }
+
     pub(super) fn suspect_if_silent(&mut self, now: Instant, id: NodeId) -> bool {
         self.listen_to(now, id);
         let has_failed = self.has_failed(id);

@@ -330,7 +330,10 @@ impl Forwards {
         self.watched = now;
         self.choice
             .failed
-            .retain(|_, at| now.since(*at) < AVOIDED_FOR);
+            .retain(|owner, Failure { at, is_to_blame }| {
+                now.since(*at) < AVOIDED_FOR
+                    && (*is_to_blame || !self.leases.has_answered_since(*owner, *at))
+            });
         let late_after = self.timeout / LATE_PART;
         let late_owner = |one: &PendingForward| {
             let to = (one.to).filter(|_| one.is_for_any_owner() && !one.is_withdrawn)?;
@@ -349,7 +352,14 @@ impl Forwards {
     pub(crate) fn withdraw(&mut self, call: &mut Call<'_>, view: &View, owner: NodeId, epoch: u64) {
         let now = call.now().mono;
         self.epoch = epoch;
-        self.choice.failed.insert(owner, now);
+        let is_to_blame = self.leases.is_to_blame(now, owner);
+        (self.choice.failed).insert(
+            owner,
+            Failure {
+                at: now,
+                is_to_blame,
+            },
+        );
         for (id, one) in &mut self.waiting {
             if one.to != Some(owner) || !one.is_for_any_owner() || one.is_withdrawn {
                 continue;
@@ -609,9 +619,16 @@ struct OwnerChoice {
     /// Owners that are asked only if no other can be: a write that is on its way when they end has to wait.
     stopping: BTreeSet<NodeId>,
     far: BTreeSet<NodeId>,
-    /// The owners from which requests were lately withdrawn, and when. After its own absence a node has
-    /// withdrawn requests from all, so the last one to fail is asked last.
-    failed: BTreeMap<NodeId, Instant>,
+    /// The owners from which requests were lately withdrawn. The last one to fail is asked last.
+    failed: BTreeMap<NodeId, Failure>,
+}
+
+/// A withdrawal of requests from an owner.
+struct Failure {
+    at: Instant,
+    /// False if the cause may be this node's own absence, or a lost stream. The owner is then avoided only
+    /// until it answers.
+    is_to_blame: bool,
 }
 
 impl OwnerChoice {
@@ -635,7 +652,7 @@ impl OwnerChoice {
             (
                 self.stopping.contains(id),
                 self.far.contains(id),
-                self.failed.get(id).copied(),
+                self.failed.get(id).map(|failure| failure.at),
             )
         };
         let best = owners.clone().min_by_key(drawbacks)?;

@@ -210,6 +210,22 @@ fn an_asker_must_return_to_the_primary() {
     });
 }
 
+#[test]
+fn an_asker_must_not_avoid_the_primary_after_its_own_absence() {
+    let profiles = with(InjectedFault::BlameAfterAbsence, sharded());
+    notices(RUNS_ONCE, profiles, |world| {
+        let [primary, second, _, outsider] = world.warm_up_sharded()?;
+        world.net.leak = Some(Leak(Some(outsider), |_| true));
+        world.send_to_pool(0, &[(outsider, Set(2))]);
+        world.pass(600)?;
+        world.net.leak = None;
+        world.strike(outsider, Strike::Reset, Duration::ZERO);
+        world.pass(2_000)?;
+        world.command(outsider, Set(3))?;
+        expect_first_run(world, primary, second)
+    });
+}
+
 /// The first run loses its report and its pushes, and reaches the next owner on a new stream.
 #[test]
 fn a_push_that_is_sent_again_brings_its_report() {
