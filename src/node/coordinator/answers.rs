@@ -54,6 +54,17 @@ impl Coordinator {
             asked.ran.is_some(),
             (!is_done).then(|| asked.request.clone()),
         );
+        // A far owner has waited only for its own region, so the write is treated like a far decision.
+        let level = asked.consistency.write;
+        if let (Some(dot), Ok(reply)) = (written, &answer)
+            && from.is_some_and(|owner| view.is_far(owner))
+            && self.copies.leases().concern(&view, partition, level)
+            && let Some(done) = shard.forwards.take(forward.id)
+        {
+            drop(shard);
+            self.note_own_writes(from, false, [(partition, dot)]);
+            return self.reply_when_visible(call, done.client, partition, level, reply.clone());
+        }
         let mut route = route(&shard, &view, partition, is_behind);
         if let Some(request) = undone {
             route.untorn = (route.serves && reads_key(&request))
@@ -164,7 +175,7 @@ impl Coordinator {
         }
     }
 
-    /// Gives the reply to a decision of `partition` when each owner in this region has its
+    /// Gives the reply to a decision or a far write of `partition` when each owner in this region has its
     /// writes or is excused.
     pub(crate) fn reply_when_visible(
         &self,

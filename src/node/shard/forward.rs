@@ -221,6 +221,11 @@ impl Forwards {
             .filter(|one| !(one.is_withdrawn && one.must_leave_owner(&self.leases)))
     }
 
+    /// Ends the wait of a request, whose client the caller answers.
+    pub(crate) fn take(&mut self, id: u64) -> Option<PendingForward> {
+        self.waiting.remove(&id)
+    }
+
     fn ask(&mut self, call: &mut Call<'_>, view: &View, waiting: PendingForward) {
         let id = self.next_id;
         self.next_id = self.next_id.wrapping_add(1);

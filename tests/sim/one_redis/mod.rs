@@ -121,6 +121,12 @@ fn a_value_that_only_an_expiry_has_kept_is_not_deleted_twice() {
     hold("pools in regions", &pools_in_regions(), [203]);
 }
 
+/// A node that is behind finds no near owner for a write, and passes the write to another region.
+#[test]
+fn a_write_that_a_far_owner_has_made_is_visible_where_it_was_asked() {
+    hold("pools in regions", &pools_in_regions(), [13_143]);
+}
+
 /// Late reports of a voter once made two primaries hand over to each other again and again.
 #[test]
 fn a_report_of_an_earlier_term_moves_no_primary() {
