@@ -67,3 +67,16 @@ impl fmt::Debug for Dot {
         write!(f, "{:?}:{}", self.actor, self.n)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn numbered_actors_all_differ() {
+        let all = BTreeSet::from_iter((0..=u16::MAX).map(|n| ActorId::default().numbered(n)));
+        assert_eq!(all.len(), 1 << u16::BITS);
+    }
+}
