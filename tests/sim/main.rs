@@ -91,10 +91,10 @@ const RARE_SEEDS_MAX: u64 = 600;
 
 /// For each profile, the seeds that met its rarest events last. They run before the search for such seeds.
 const RARE_SEEDS: [(&str, &[u64]); 4] = [
-    ("storm", &[21, 33, 78, 210]),
+    ("storm", &[21, 33, 78, 381]),
     ("resharding", &[7, 8]),
-    ("queues on 3", &[3, 4, 18]),
-    ("queues on 5", &[3, 18]),
+    ("queues on 3", &[3, 4, 23]),
+    ("queues on 5", &[3, 36]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
