@@ -43,6 +43,7 @@ JOB = (
 REQUESTS = {
     "set": ["SET", "k:__rand_int__", VALUE],
     "get": ["GET", "k:__rand_int__"],
+    "hset": ["HSET", "h:__rand_int__", "f", VALUE],
     "lpush": ["LPUSH", "list", VALUE],
     "zadd": ["ZADD", "board", "__rand_int__", "m:__rand_int__"],
     "incr": ["INCR", "n:__rand_int__"],
