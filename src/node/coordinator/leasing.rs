@@ -266,7 +266,8 @@ impl Coordinator {
             .as_mut()
             .filter(|_| answer.roster == view.roster_fingerprint)
         {
-            (self.copies.leases()).adopt_former_owners(std::mem::take(&mut grant.former_owners));
+            (self.copies.leases())
+                .adopt_former_owners(from, std::mem::take(&mut grant.former_owners));
         }
         let missing = |state: CopyState| {
             let id = state.partition;

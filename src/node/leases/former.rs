@@ -4,7 +4,8 @@
 //! majority then does not meet that of the newcomer and the third. So a copy is current under a new
 //! roster only after half of its earlier owners have answered under that roster too (PROTOCOL R56).
 //!
-//! A node that restarts meanwhile learns the earlier owners again, from the owners that promise to it.
+//! A node that restarts meanwhile, or comes from a cluster of its own, learns the earlier owners from the
+//! owners that promise to it.
 
 use std::collections::BTreeSet;
 

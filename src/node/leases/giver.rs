@@ -79,6 +79,11 @@ impl Giver {
         self.answered
     }
 
+    /// Whether the giver has sent its clocks under the present roster.
+    pub(super) fn has_granted(&self) -> bool {
+        self.word.snapshot.is_some()
+    }
+
     pub(super) fn owes_answer(&self) -> bool {
         self.answered < self.asked
     }

@@ -420,9 +420,9 @@ impl Leases {
     }
 
     /// Takes the earlier owners that a giver waits for. Call it before the giver's answer is taken.
-    pub(crate) fn adopt_former_owners(&self, owners: OwnerSets) {
+    pub(crate) fn adopt_former_owners(&self, from: NodeId, owners: OwnerSets) {
         if !owners.is_empty() {
-            self.state.lock().adopt_former_owners(owners);
+            self.state.lock().adopt_former_owners(from, owners);
         }
     }
 

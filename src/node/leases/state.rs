@@ -172,9 +172,13 @@ impl LeaseState {
         &self.former_owners
     }
 
-    /// Waits for the former owners that a giver waits for, if this node may have forgotten them.
-    pub(super) fn adopt_former_owners(&mut self, owners: OwnerSets) {
-        if self.is_recovering() && !self.options.breaks(InjectedFault::StartWithoutFormerOwners) {
+    /// Waits for the former owners that a giver waits for. This node may have forgotten them, or may
+    /// have been in another cluster before. Later grants of the giver name no new ones.
+    pub(super) fn adopt_former_owners(&mut self, from: NodeId, owners: OwnerSets) {
+        let is_first = self.givers.get(&from).is_some_and(|of| !of.has_granted());
+        if (is_first || self.is_recovering())
+            && !self.options.breaks(InjectedFault::StartWithoutFormerOwners)
+        {
             self.former_owners.add(owners);
             self.ask_former_owners();
         }

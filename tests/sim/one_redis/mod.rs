@@ -76,6 +76,12 @@ fn new_owners_must_wait_for_the_earlier_ones() {
     assert!(is_seen(&broken, 43, INVARIANT));
 }
 
+/// The newcomer has founded a cluster of its own, and meets only one of three members, in a split.
+#[test]
+fn a_node_from_another_cluster_waits_for_the_earlier_owners() {
+    hold("pools", &Profile::pools(), [14_230]);
+}
+
 /// Four full copies become three of each key. A decision of the group that had yet to divide was once
 /// acknowledged before an owner with a lease had applied it.
 #[test]
