@@ -103,8 +103,8 @@ step() { printf '%s\n' "$1"; }
 
 answers() { (exec 3<>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
-# Below the range that the system hands out by itself.
-next_port=$((10000 + $$ % 6000))
+# Above the ports of the tests that run beside this one, and below those of the other scripts.
+next_port=$((17000 + $$ % 2900))
 free_port() { # sets $port
     while answers "$next_port"; do next_port=$((next_port + 1)); done
     port=$next_port
@@ -168,7 +168,7 @@ pids+=("$other")
 disown "$other"
 until=$((SECONDS + WAIT))
 until [ "$("$bin" members --node "127.0.0.1:${ports[1]}" | grep -c ' alive ')" -eq 2 ]; do
-    [ "$SECONDS" -lt "$until" ] || die 'the second node does not join'
+    [ "$SECONDS" -lt "$until" ] || die "the second node does not join: $(tail "$work/log")"
     sleep 0.05
 done
 for command in members placement rebalance status help 'help leave' "owners a" 'help client'; do
