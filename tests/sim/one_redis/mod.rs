@@ -108,6 +108,14 @@ fn a_primary_hands_over_only_to_a_voter_that_it_reaches() {
     hold("pools", &Profile::pools(), [15]);
 }
 
+/// Three nodes whose every reply is checked, and whose links outlast a short pause.
+fn with_strikes() -> Profile {
+    Profile {
+        has_strikes: true,
+        ..quiet()
+    }
+}
+
 fn pools_in_regions() -> Profile {
     Profile {
         has_shapes: false,

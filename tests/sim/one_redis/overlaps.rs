@@ -12,7 +12,7 @@ use netdb_node::replication::{
 };
 use netdb_store::InjectedFault;
 
-use super::{INVARIANT, rows_are_lost};
+use super::{INVARIANT, rows_are_lost, with_strikes};
 use crate::canaries::{FAILOVER_MS, notices, play, quiet, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
@@ -497,10 +497,7 @@ fn a_conflict_must_wait_for_a_long_script() {
 /// One owner confirms pushes, but gets no entry of the log.
 #[test]
 fn a_writer_must_get_its_count_although_an_owner_lacks_the_settling() {
-    let profile = Profile {
-        has_strikes: true,
-        ..quiet()
-    };
+    let profile = with_strikes();
     let profiles = with(InjectedFault::SettleAfterWriter, profile);
     notices(INVARIANT, profiles, |world| {
         let [primary, node, other] = world.warm_up()?;
@@ -520,11 +517,7 @@ fn a_writer_must_get_its_count_although_an_owner_lacks_the_settling() {
 /// One owner gets the pushes of a conflict, but not the entry that removes the loser.
 #[test]
 fn a_deletion_waits_until_no_owner_shows_the_value_that_lost_to_it() {
-    let profile = Profile {
-        has_strikes: true,
-        ..quiet()
-    };
-    let played = play("settling", profile, |world| {
+    let played = play("settling", with_strikes(), |world| {
         let [primary, node, other] = world.warm_up()?;
         world.command(node, Del)?;
         world.command(node, SetField(1))?;
@@ -650,10 +643,7 @@ fn a_writer_waits_for_its_count_while_a_stream_is_replaced() {
 /// The referee's confirmations are lost with a stream, so the writer sends its push again.
 #[test]
 fn a_push_that_is_sent_again_must_get_its_first_count() {
-    let profile = Profile {
-        has_strikes: true,
-        ..quiet()
-    };
+    let profile = with_strikes();
     for (first, command) in [(Set(2), Del), (Del, Add), (Del, Push)] {
         notices(
             INVARIANT,
@@ -679,11 +669,7 @@ fn a_push_that_is_sent_again_must_get_its_first_count() {
 /// The first pushes of the deletion are lost with their stream.
 #[test]
 fn a_deletion_that_is_sent_again_takes_the_item_of_a_push_that_has_counted_the_list() {
-    let profile = Profile {
-        has_strikes: true,
-        ..quiet()
-    };
-    let played = play("deletion-again", profile, |world| {
+    let played = play("deletion-again", with_strikes(), |world| {
         let [primary, node, _] = world.warm_up()?;
         world.command(node, Del)?;
         world.command(node, Push)?;
@@ -741,15 +727,7 @@ fn the_referee_counts_a_push_although_it_lacks_an_unacknowledged_write() {
         world.pass(3_000)?;
         world.demand(INVARIANT, world.pool.checked == checked + 2)
     };
-    play(
-        "lacking-referee",
-        Profile {
-            has_strikes: true,
-            ..quiet()
-        },
-        story,
-    )
-    .expect("it holds");
+    play("lacking-referee", with_strikes(), story).expect("it holds");
 }
 
 #[test]

@@ -8,22 +8,14 @@ use netdb_node::replication::{ConsistencyLevel, PeerMessage, Request};
 use netdb_store::InjectedFault;
 
 use super::forwarding::writes_stay_on;
-use super::{PROMPT, rows_are_lost};
+use super::{PROMPT, rows_are_lost, with_strikes};
 use crate::canaries::{Played, notices, play, quiet, sharded, with};
 use crate::clients::pool::Command::{self, Add, Del, Expire, Get, Incr, Length, Push, Set};
 use crate::clients::pool::IGNORED;
-use crate::plan::{Disk, Fault, Profile};
+use crate::plan::{Disk, Fault};
 use crate::world::World;
 use crate::world::net::Leak;
 use crate::world::strikes::{SERVED, Strike};
-
-/// Three nodes whose every reply is checked, and whose links outlast a short pause.
-fn with_strikes() -> Profile {
-    Profile {
-        has_strikes: true,
-        ..quiet()
-    }
-}
 
 impl World {
     /// A command must get a reply that is no error, within so many milliseconds.
