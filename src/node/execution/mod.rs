@@ -248,11 +248,12 @@ impl<'a> Executor<'a> {
             && !keys.has_rows_of_elements(&key)?;
         task.is_deletion = deletes_missing || has_expired;
         let done = |dot: Option<_>| Reply::Deleted(dot.filter(|_| !was_gone && !deletes_missing));
-        let known = KnownRow {
-            deletes_missing,
-            ..KnownRow::with_context(context)
+        let write = if deletes_missing {
+            Write::DeleteMissing(None)
+        } else {
+            Write::Delete
         };
-        self.write_value(task, key, Write::Delete, done, known)
+        self.write_value(task, key, write, done, KnownRow::with_context(context))
     }
 
     /// Takes a step for a client that waits for elements.

@@ -67,6 +67,9 @@ pub enum Write {
     Head(PagedHead),
     /// Delete all values.
     Delete,
+    /// Delete a row that shows nothing, so that the referee can remove what another write is just adding (R87).
+    /// An element has its place in the request.
+    DeleteMissing(Option<Place>),
     /// Add to a score; a missing member counts as 0.
     Increase {
         /// The number to add.
@@ -102,10 +105,11 @@ impl Write {
         }
     }
 
-    /// The place of an [insertion](Self::Insert).
+    /// The place of an element that the reply may have counted as missing.
     pub fn place(&self) -> Option<Place> {
         match self {
             Self::Insert { place, .. } => Some(*place),
+            Self::DeleteMissing(place) => *place,
             _ => None,
         }
     }
@@ -130,8 +134,6 @@ pub struct KnownRow<'a> {
     /// The timestamp of the bundle, if other keys are written at the same moment. So of two such
     /// commands the same one wins in every key.
     pub bundle: Option<Hlc>,
-    /// Whether a deletion is written although the row has no versions.
-    pub deletes_missing: bool,
 }
 
 impl<'a> KnownRow<'a> {
@@ -266,7 +268,6 @@ impl<'w> Writer<'w> {
             context,
             row,
             bundle,
-            deletes_missing,
         }: KnownRow<'a>,
         wall_ms: u64,
     ) -> Result<Option<Planned<'a>>, StoreError> {
@@ -280,10 +281,7 @@ impl<'w> Writer<'w> {
         invariant!(row.is_none() || self.rows.row(&key).ok().is_none_or(|now| Some(now) == row));
         let local = row.map_or_else(|| self.rows.row(&key), Ok)?;
         let versions = &local.versions;
-        if op == Write::Delete
-            && !deletes_missing
-            && self.nothing_to_delete(&key, &local, context, wall_ms)
-        {
+        if op == Write::Delete && self.nothing_to_delete(&key, &local, context, wall_ms) {
             return Ok(None);
         }
         if op == Write::Delete && self.rows.breaks(InjectedFault::DeleteWithoutDot) {
@@ -295,7 +293,13 @@ impl<'w> Writer<'w> {
         let context =
             context.filter(|_| matches!(op, Write::Put { .. } | Write::Expiry(_) | Write::Delete));
         match op {
-            Write::Delete => return Ok(Some(Planned::replacing(key, local, None, context))),
+            // Only the plain writes of a replica with peers pass a referee.
+            Write::DeleteMissing(_) if self.terms.is_alone || self.terms.is_draft => {
+                return Ok(None);
+            }
+            Write::Delete | Write::DeleteMissing(_) => {
+                return Ok(Some(Planned::replacing(key, local, None, context)));
+            }
             Write::Settle {
                 tickets,
                 is_delivered,
@@ -345,7 +349,7 @@ impl<'w> Writer<'w> {
         wall_ms: u64,
     ) -> Result<Option<Amendment>, StoreError> {
         let new = match op {
-            Write::Delete | Write::Settle { .. } => return Ok(None),
+            Write::Delete | Write::DeleteMissing(_) | Write::Settle { .. } => return Ok(None),
             Write::Put {
                 value,
                 expire_at_ms,
