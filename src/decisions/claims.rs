@@ -169,7 +169,7 @@ impl Claims {
         // it.
         let claims = self
             .replica
-            .with_copy(id, |copy, _| copy.keys().claims(u64::MAX, ELEMENTS_MAX));
+            .with_copy(id, |copy| copy.keys().claims(u64::MAX, ELEMENTS_MAX));
         let mut overdue: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (row, ticket) in claims.and_then(Result::ok).unwrap_or_default() {
             overdue.entry(ticket).or_default().push(row);

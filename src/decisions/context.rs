@@ -350,7 +350,7 @@ impl<'a> StepContext<'a> {
     /// The clocks of this node's copies of the group's partitions, without the empty ones.
     pub(crate) fn clocks(&self) -> Vec<(PartitionId, Clock)> {
         let clock = |id| {
-            self.replica.with_copy(id, |copy, _| {
+            self.replica.with_copy(id, |copy| {
                 (!copy.clock().is_empty()).then(|| (id, copy.clock().clone()))
             })?
         };

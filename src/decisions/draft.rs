@@ -190,10 +190,15 @@ impl Draft {
     }
 
     /// Whether the rows that `own`, a draft of `copy`, has written are stale: a plain write has
-    /// changed them, or replicas may have removed them as expired.
-    fn is_late(copy: &Partition, own: &PartitionDraft, now: Now) -> bool {
+    /// changed them that will not follow the turn, or replicas may have removed them as expired.
+    fn is_late(
+        copy: &Partition,
+        own: &PartitionDraft,
+        now: Now,
+        will_follow: impl Fn(&[u8]) -> bool,
+    ) -> bool {
         let until_ms = now.wall_ms.saturating_sub(EXPIRED_MAX_MS);
-        own.is_overtaken() || own.has_expired_in(copy, until_ms).unwrap_or(true)
+        own.is_overtaken(will_follow) || own.has_expired_in(copy, until_ms).unwrap_or(true)
     }
 
     /// Fails if the turn may not run this request.
@@ -375,11 +380,12 @@ impl Draft {
         let mut drafts = Vec::new();
         for (id, (mut own, _)) in mem::take(&mut self.partitions) {
             let mut is_late = self.watched_in(id).any(|(key, _)| own.has_missed(key));
-            let is_backed = replica.copy_is(id, |copy| {
-                is_late |= Self::is_late(copy, &own, now);
+            let is_backed = replica.with_referee(id, |copy, referee, _| {
+                referee.reserve_all();
+                is_late |= Self::is_late(copy, &own, now, |_| false);
                 own.is_backed_by(copy)
             });
-            if !is_backed || is_late && self.attempts < ATTEMPTS_MAX {
+            if is_backed != Some(true) || is_late && self.attempts < ATTEMPTS_MAX {
                 return Ok(None);
             }
             if !is_late {
@@ -427,7 +433,8 @@ impl Draft {
             let is_valid = |copy: &Partition| {
                 let is_current = |(own, _): &(Box<PartitionDraft>, _)| {
                     own.is_backed_by(copy)
-                        && (self.attempts >= ATTEMPTS_MAX || !Self::is_late(copy, own, now))
+                        && (self.attempts >= ATTEMPTS_MAX
+                            || !Self::is_late(copy, own, now, |_| false))
                 };
                 let is_unchanged =
                     |(key, before): &(Bytes, Reply)| replica.fingerprint(copy, now, key) == *before;

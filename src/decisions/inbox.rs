@@ -36,8 +36,8 @@ pub enum GroupInput {
     Message(NodeId, Box<GroupMessage>),
     /// Rows from a peer that have overtaken the log, and may have only a part of a decision.
     Early(NodeId, Box<EarlyRows>),
-    /// Plain writes of this partition wait to be compared with the decisions.
-    Overlaps(PartitionId),
+    /// The referee of a partition has found a conflict, which a decision must settle.
+    Conflict(PartitionId),
     /// Actors of groups that have left gaps in a partition.
     Gaps(PartitionId, BTreeSet<ActorId>),
     /// The engine may lose what was not synced.
@@ -74,8 +74,6 @@ struct GroupFlags {
     has_primary: AtomicBool,
     last_primary: AtomicU64,
     votes: AtomicBool,
-    /// Whether this node has drafted decisions for the partition that its copy may lack.
-    is_drafting: AtomicBool,
     /// Whether this node has made a plain write to the partition that no request has named to the primary.
     is_written: AtomicBool,
     tears: Tears,
@@ -268,13 +266,6 @@ impl Inbox {
         }
     }
 
-    /// Whether this node, as the primary, may have decisions for a partition that its copy lacks, or
-    /// conflicts to settle. This becomes true only while the copy is locked.
-    pub fn is_drafting(&self, id: PartitionId) -> bool {
-        let flags = self.of(Part(id));
-        flags.is_drafting.load(SeqCst)
-    }
-
     /// Notes a plain write of this node, which its later decisions must see. The copy must be locked.
     pub fn note_written(&self, id: PartitionId) {
         let is_written = &self.of(Part(id)).is_written;
@@ -288,12 +279,6 @@ impl Inbox {
     pub(crate) fn take_written(&self, id: PartitionId) -> bool {
         let is_written = &self.of(Part(id)).is_written;
         is_written.load(SeqCst) && is_written.swap(false, SeqCst)
-    }
-
-    /// Sets what [`is_drafting`](Self::is_drafting) answers.
-    pub fn set_drafting(&self, id: PartitionId, is_drafting: bool) {
-        let flags = self.of(Part(id));
-        flags.is_drafting.store(is_drafting, SeqCst);
     }
 
     /// Whether this node votes in the group of a partition, or may have to.
@@ -405,7 +390,8 @@ impl Inbox {
         pushes: &[netdb_store::exchange::Push],
     ) {
         for push in pushes {
-            let (key, context) = (push.key.clone(), Some(overlap.losers().clone().into()));
+            let losers = overlap.losers().get(&push.key).cloned().unwrap_or_default();
+            let (key, context) = (push.key.clone(), Some(losers.into()));
             self.observe(
                 &Request::Delete { key, context },
                 copy,

@@ -73,7 +73,7 @@ impl OwnWrites {
             if primary != context.me {
                 // A near owner holds a lease, and so has the writes of the others.
                 let lacks_lease = is_guest || view.is_far(primary);
-                context.replica.with_copy(id, |copy, _| {
+                context.replica.with_copy(id, |copy| {
                     let wanted = |actor| lacks_lease || actor == copy.actor();
                     dots.join(&view.made_in_region(copy.clock(), wanted));
                 });

@@ -9,8 +9,8 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Confirmed, DecisionBatch, EarlyRows, Gate, NodeStorage, Overlap, Reply, Request,
-    RequestError, View, WritePolicy,
+    Call, Confirmed, DecisionBatch, EarlyRows, Gate, NodeStorage, Overlap, Referee, Reply, Request,
+    RequestError, View, WaitingWriter, WritePolicy,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, PartitionDraft, StoreError};
@@ -46,8 +46,12 @@ pub trait Replica: Send + Sync {
     /// How long a request waits for replicas.
     fn timeout(&self) -> Duration;
 
-    /// Runs `work` while the copy of a partition is locked, if there is such a partition.
-    fn lock_copy(&self, id: PartitionId, work: &mut dyn FnMut(&mut Partition, WritePolicy));
+    /// Runs `work` while the copy of a partition and its referee are locked, if there is such a partition.
+    fn lock_copy(
+        &self,
+        id: PartitionId,
+        work: &mut dyn FnMut(&mut Partition, &mut Referee, WritePolicy),
+    );
 
     /// Runs `work` while all these copies are locked, so that no read sees a part of it.
     fn lock_copies(&self, ids: &BTreeSet<PartitionId>, work: &mut dyn FnMut(&mut [&mut Partition]));
@@ -186,17 +190,11 @@ pub trait Replica: Send + Sync {
         true
     }
 
-    /// Takes the plain writes of a partition that wait to be compared with the decisions: all, or those
-    /// that `draft` has.
-    fn take_overlaps(&self, _id: PartitionId, _draft: Option<&Partition>) -> Vec<Overlap> {
-        Vec::new()
-    }
-
     /// Confirms plain writes to their writers, after they were compared with the decisions.
     fn confirm_overlaps(&self, _call: &mut Call<'_>, _overlaps: Vec<Overlap>) {}
 
     /// Tells the writer of an overlapping write to keep waiting for its confirmation.
-    fn prolong_overlap(&self, _call: &mut Call<'_>, _overlap: &Overlap) {}
+    fn prolong_write(&self, _call: &mut Call<'_>, _writer: WaitingWriter) {}
 
     /// Whether rows of a peer have writes of decisions that the log is about to bring.
     fn is_ahead_of_log(&self, _rows: &EarlyRows) -> bool {
@@ -209,27 +207,36 @@ pub trait Replica: Send + Sync {
 }
 
 impl dyn Replica + '_ {
-    /// The result of `work` on a copy; none if there is no such partition.
-    pub(crate) fn with_copy<T>(
+    /// The result of `work` on a copy and its referee; none if there is no such partition.
+    pub(crate) fn with_referee<T>(
         &self,
         id: PartitionId,
-        work: impl FnOnce(&mut Partition, WritePolicy) -> T,
+        work: impl FnOnce(&mut Partition, &mut Referee, WritePolicy) -> T,
     ) -> Option<T> {
         let (mut work, mut result) = (Some(work), None);
-        self.lock_copy(id, &mut |copy, policy| {
-            result = work.take().map(|work| work(copy, policy))
+        self.lock_copy(id, &mut |copy, referee, policy| {
+            result = work.take().map(|work| work(copy, referee, policy))
         });
         result
     }
 
+    /// The result of `work` on a copy; none if there is no such partition.
+    pub(crate) fn with_copy<T>(
+        &self,
+        id: PartitionId,
+        work: impl FnOnce(&mut Partition) -> T,
+    ) -> Option<T> {
+        self.with_referee(id, |copy, _, _| work(copy))
+    }
+
     pub(crate) fn copy_is(&self, id: PartitionId, holds: impl FnOnce(&Partition) -> bool) -> bool {
-        self.with_copy(id, |copy, _| holds(copy)) == Some(true)
+        self.with_copy(id, |copy| holds(copy)) == Some(true)
     }
 
     /// A reply from the log with the items that its entry leaves out; none if the copies lack one.
     pub(crate) fn with_items(&self, batch: &DecisionBatch, reply: Reply) -> Option<Reply> {
         batch.with_items(reply, |claim| {
-            self.with_copy(claim.partition, |copy, _| {
+            self.with_copy(claim.partition, |copy| {
                 copy.rows().versions(&claim.key).ok()
             })?
         })
@@ -237,7 +244,7 @@ impl dyn Replica + '_ {
 
     /// The writes of the actors that have lately written to a copy.
     pub(crate) fn recent_writes(&self, id: PartitionId) -> DotSet {
-        self.with_copy(id, |copy, _| copy.history().of_recent_writers())
+        self.with_copy(id, |copy| copy.history().of_recent_writers())
             .unwrap_or_default()
     }
 }

@@ -6,25 +6,22 @@ use std::sync::Arc;
 
 use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::consistency::Durability;
-use netdb_core::machine::{Instant, Now};
+use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Rank,
-    Reply, ReplyTo, Review, UNAWAITED, WaitingWriter, WriteWait,
+    Call, Correction, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Rank, Review, UNAWAITED,
+    WaitingWriter, WriteWait,
 };
 use netdb_store::exchange::{Delta, Push};
-use netdb_store::{Applied, InjectedFault, Partition, PushArrival, StoreError};
+use netdb_store::{Applied, InjectedFault, Partition};
 
 use crate::anti_entropy::{AntiEntropy, EarlyDeltas};
 use crate::copies::Copies;
+use crate::refereeing::Refereeing;
 use crate::shard::Shard;
-use crate::shard::arrivals::Arrivals;
-use crate::shard::lengths::ListLengths;
 use crate::shard::push_batch::{PushBatch, ReceivedPush};
-use crate::shard::quorum::Confirmation;
 use crate::shard::removals::ReceivedRange;
-use crate::shard::task::{Task, conclude};
 use crate::shard::verdicts::Verdict;
 
 /// Merges the rows of peers into the copies.
@@ -412,176 +409,48 @@ impl IncomingRows {
         }
     }
 
-    /// Applies writes that a peer pushed (PROTOCOL 3.3), each with its id, all of one partition.
+    /// Applies writes that a peer pushed (PROTOCOL 3.3), and confirms those that need no verdict.
     fn apply_pushes(&self, shard: &mut Shard, call: &mut Call<'_>, batch: &mut PushBatch) {
-        let PushBatch {
-            from,
-            partition,
-            durability,
-            ref mut pushes,
-        } = *batch;
-        let Some(here) = shard.partitions.get_mut(&partition) else {
-            return;
-        };
-        let (now, wall_ms) = (call.now().mono, call.now().wall_ms);
-        let mut arrivals = Arrivals::note(here, pushes, || {
-            self.is_current(partition, now) && !self.copies.breaks(InjectedFault::KeepCountedItems)
-        });
-        let writes = pushes.iter().map(|one| &*one.push);
-        let applied = here.staging(true, |here| here.apply_pushes(writes, wall_ms));
-        let is_behind = here.rows().is_behind();
-        let mut lengths = self.lengths_after(here, call.now(), pushes, &applied);
-        let view = self.copies.current_view();
-        let mut is_drafting = shard.is_drafting(&view, &self.inbox, partition);
-        let listed = shard.overlaps.len();
-        for (at, (ReceivedPush { id, push, review }, applied)) in
-            pushes.drain(..).zip(applied).enumerate()
-        {
-            let arrival = arrivals.take(at);
-            let length = lengths.pop_if(|(of, _)| *of == at).map(|of| of.1);
-            // A push never gives `Arriving`: only full syncs and backups do.
-            let applied = call.applied(from, partition, applied);
-            if id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
-                continue;
-            }
-            let writer = WaitingWriter {
-                node: from,
-                id,
-                durability,
-            };
-            // Decisions may have seen a deletion that a delta has brought earlier, or that has reached
-            // a far primary.
-            let is_first = applied == Some(Applied::New) && view.decides_nearby(partition);
-            let review = if is_first { review } else { review.when_late() };
-            let mut overlap = Overlap::new(push, review, writer).with_length(length);
-            if applied == Some(Applied::Duplicate)
-                && self.repeat_verdict(shard, call, &overlap, is_behind)
-            {
-                continue;
-            }
-            let Some(copy) = shard.partitions.get(&partition) else {
-                return;
-            };
-            let mut is_judged = review != Review::None
-                && !matches!(arrival, PushArrival::Ordered)
-                && overlap.may_concern();
-            if is_judged && !overlap.sets_expiry() {
-                arrivals.compare(&mut overlap, &arrival, &view, copy, wall_ms);
-            }
-            is_judged |= overlap.meet_key(&view, copy).is_ok() && !overlap.losers().is_empty();
-            // A first run is about to be deleted, so no other version must lose to it.
-            is_judged &= !shard.repeats.may_be_first_run(overlap.push());
-            let dot = overlap.push().dot;
-            if overlap.count().is_some() && !is_drafting {
-                shard
-                    .verdicts
-                    .add(now, dot, Verdict::Confirmed(overlap.count()));
-            }
-            if !is_judged || !is_drafting && overlap.losers().is_empty() {
-                shard.quorums.confirm_push(call, overlap, is_behind);
-            } else if view.decides_nearby(partition) {
-                shard.verdicts.add(now, dot, Verdict::Pending);
-                overlap.note_earlier(copy);
-                shard.overlaps.push(overlap);
-                is_drafting = true;
-            } else {
-                self.remove_losers(shard, call, overlap, writer);
-            }
-        }
-        if shard.overlaps.len() > listed {
-            self.inbox.post(call, GroupInput::Overlaps(partition));
-        }
-    }
-
-    /// Answers a push that was sent again as its first copy is answered. Returns false if that has no verdict.
-    fn repeat_verdict(
-        &self,
-        shard: &mut Shard,
-        call: &mut Call<'_>,
-        overlap: &Overlap,
-        is_behind: bool,
-    ) -> bool {
-        let verdict = (shard.verdicts.of(overlap.push().dot))
-            .filter(|_| !self.copies.breaks(InjectedFault::ForgetCounts));
-        if let (Some(Verdict::Confirmed(count)), Some(writer)) = (verdict, overlap.writer()) {
-            let message = PeerMessage::Pushed(overlap.question(writer.id), count);
-            let confirmation = Confirmation::Peer(writer.node, message);
-            shard
-                .quorums
-                .confirm_at(call, confirmation, writer.durability, is_behind);
-        }
-        verdict.is_some()
-    }
-
-    /// Whether the copy of a partition has all writes that have been acknowledged.
-    fn is_current(&self, id: PartitionId, now: Instant) -> bool {
-        let leases = self.copies.leases();
-        self.copies.current_view().group(id).is_owner
-            && !leases.is_isolated(Some(id))
-            && leases.is_current(Some(id), now)
-    }
-
-    /// The lengths that correct the replies to pushes, each with the index of its push, the last one first.
-    fn lengths_after(
-        &self,
-        copy: &Partition,
-        now: Now,
-        pushes: &[ReceivedPush],
-        applied: &[Result<Applied, StoreError>],
-    ) -> Vec<(usize, u64)> {
-        let asks = |one: &ReceivedPush| one.review == Review::Length;
-        let is_asked = pushes.iter().any(asks)
-            && (!copy.rows().is_removing() || copy.rows().hides_removal())
-            && !self.copies.breaks(InjectedFault::LeaveOverlaps);
-        let Some(last) = pushes.last().filter(|_| is_asked) else {
-            return Vec::new();
-        };
-        let view = self.copies.current_view();
-        let is_current = self.is_current(copy.id(), now.mono);
-        let mut lengths = ListLengths::after(&last.push, copy, &view, now.wall_ms, is_current);
-        let all = pushes.iter().zip(applied).enumerate().rev();
-        Vec::from_iter(all.filter_map(|(at, (one, applied))| {
-            let is_new = matches!(applied, Ok(Applied::New));
-            Some((at, lengths.visit(&one.push, one.review, is_new)?))
-        }))
-    }
-
-    /// Where a decision would take a far round trip, the referee removes the losers of a conflict by a
-    /// plain write. It confirms the writer's push when that write is visible.
-    fn remove_losers(
-        &self,
-        shard: &mut Shard,
-        call: &mut Call<'_>,
-        mut overlap: Overlap,
-        writer: WaitingWriter,
-    ) {
-        let (view, id) = (self.copies.view(), overlap.push().partition);
+        let (from, id, view) = (batch.from, batch.partition, self.copies.current_view());
+        let is_reviewed = batch.pushes.iter().any(|one| one.review != Review::None);
+        let refereeing = is_reviewed.then(|| Refereeing::new(&self.copies, &self.inbox, &view, id));
+        let arrivals =
+            (refereeing.as_ref()).map(|of| of.expect(shard, call.now().mono, &batch.pushes));
+        let mut arrivals = arrivals.into_iter().flatten().peekable();
         let Some(copy) = shard.partitions.get_mut(&id) else {
             return;
         };
-        copy.meet(&view.group(id).receivers(), false);
-        let removals = (overlap.settle(&view, copy, call.now().wall_ms)).unwrap_or_default();
-        if removals.is_empty() {
-            return shard
-                .quorums
-                .confirm_push(call, overlap, copy.rows().is_behind());
+        let writes = batch.pushes.iter().map(|one| &*one.push);
+        let applied = copy.staging(true, |copy| copy.apply_pushes(writes, call.now().wall_ms));
+        let (is_behind, mut overlaps) = (copy.rows().is_behind(), Vec::new());
+        for (at, (one, applied)) in batch.pushes.drain(..).zip(applied).enumerate() {
+            let arrival = arrivals.next_if(|(of, _)| *of == at);
+            // A push never gives `Arriving`: only full syncs and backups do.
+            let applied = call.applied(from, id, applied);
+            if one.id == UNAWAITED || !matches!(applied, Some(Applied::New | Applied::Duplicate)) {
+                continue;
+            }
+            let writer = WaitingWriter::of(&one.push, from, one.id, batch.durability);
+            let is_repeated = applied == Some(Applied::Duplicate)
+                && !self.copies.breaks(InjectedFault::ForgetCounts);
+            let earlier = is_repeated
+                .then(|| shard.verdicts.of(one.push.dot))
+                .flatten();
+            match (earlier, arrival) {
+                (Some(Verdict::Pending), _) => {}
+                (Some(Verdict::Confirmed(correction)), _) => {
+                    (shard.quorums).confirm_push(call, writer, correction, is_behind)
+                }
+                (None, Some((_, arrival))) => {
+                    overlaps.push(Overlap::new(one.push, one.review, writer, arrival))
+                }
+                (None, None) => {
+                    (shard.quorums).confirm_push(call, writer, Correction::None, is_behind)
+                }
+            }
         }
-        #[cfg(feature = "testing")]
-        self.inbox.observe_removals(&overlap, copy, &removals);
-        let (to, message) = (writer.node, overlap.confirmation(writer.id));
-        let mut client = Some(ReplyTo::Wait(Box::new(move |reply| match reply {
-            Reply::Failed(_) => Effect::TakeIn,
-            _ => Effect::Send { to, message },
-        })));
-        let consistency = Consistency {
-            write: ConsistencyLevel::LocalQuorum,
-            durability: writer.durability,
-            ..Consistency::default()
-        };
-        let client = &mut || client.take();
-        let task = &mut Task::new(call.again(), id, consistency, &view, client);
-        let needs = task.needs(0, copy.rows().is_behind());
-        let reply = (shard.quorums).replicate(task, removals, None, needs, Reply::Deleted(None));
-        conclude(task, Ok(reply));
+        if let Some(refereeing) = refereeing {
+            refereeing.judge(shard, call, overlaps);
+        }
     }
 }

@@ -41,6 +41,7 @@ mod leases;
 pub mod long_traffic;
 mod node;
 mod paged_change;
+mod refereeing;
 mod replica;
 mod shard;
 pub mod snapshot;

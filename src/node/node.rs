@@ -193,7 +193,6 @@ impl Node {
             announcer: announcer.clone(),
             incoming: incoming.clone(),
             coordinator: coordinator.clone(),
-            inbox: inbox.clone(),
         });
         let of_decisions = DecisionParams {
             generation: params.member.generation,
@@ -425,8 +424,8 @@ impl Node {
                 invariant!(false, "`receive_each` takes the writes")
             }
             PeerMessage::Bundle(parts) => self.receive_bundle(call, from, parts),
-            PeerMessage::Pushed(question, count) => {
-                coordinator.push_confirmed(call, from, question, count)
+            PeerMessage::Pushed(question, correction) => {
+                coordinator.push_confirmed(call, from, question, correction)
             }
             PeerMessage::Settling(question) => self.copies.prolong_write(call, question),
             PeerMessage::Read(question, key) => coordinator.answer_read(call, from, question, &key),

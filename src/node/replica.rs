@@ -8,10 +8,10 @@ use bytes::Bytes;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_decisions::{DraftRun, Inbox, Proposal, Replica};
+use netdb_decisions::{DraftRun, Proposal, Replica};
 use netdb_replication::{
     Call, Confirmed, Consistency, ConsistencyLevel, EarlyRows, Gate, NodeStorage, Overlap,
-    PeerMessage, Reply, Request, RequestError, View, WritePolicy,
+    PeerMessage, Referee, Reply, Request, RequestError, View, WaitingWriter, WritePolicy,
 };
 use netdb_store::exchange::Push;
 use netdb_store::{Partition, StoreError};
@@ -25,6 +25,7 @@ use crate::eviction::Eviction;
 use crate::execution::Executor;
 use crate::execution::joined::{JOINED_MAX, joins};
 use crate::incoming::IncomingRows;
+use crate::shard::refereed;
 use crate::shard::task::{Task, replied};
 use crate::shard::verdicts::Verdict;
 
@@ -36,7 +37,6 @@ pub(crate) struct LocalReplica {
     pub(crate) announcer: Arc<Announcer>,
     pub(crate) incoming: Arc<IncomingRows>,
     pub(crate) coordinator: Arc<Coordinator>,
-    pub(crate) inbox: Arc<Inbox>,
 }
 
 impl Replica for LocalReplica {
@@ -56,10 +56,15 @@ impl Replica for LocalReplica {
         self.copies.timeout() + self.copies.time_for_fsync()
     }
 
-    fn lock_copy(&self, id: PartitionId, work: &mut dyn FnMut(&mut Partition, WritePolicy)) {
+    fn lock_copy(
+        &self,
+        id: PartitionId,
+        work: &mut dyn FnMut(&mut Partition, &mut Referee, WritePolicy),
+    ) {
         let shard = &mut *self.copies.shard_of(id).lock();
-        if let Some(copy) = shard.partitions.get_mut(&id) {
-            work(copy, shard.policy);
+        let policy = shard.policy;
+        if let Some((copy, referee)) = refereed(shard, id) {
+            work(copy, referee, policy);
         }
     }
 
@@ -249,18 +254,6 @@ impl Replica for LocalReplica {
         }
     }
 
-    fn take_overlaps(&self, id: PartitionId, draft: Option<&Partition>) -> Vec<Overlap> {
-        let is_meant = |overlap: &mut Overlap| {
-            let push = overlap.push();
-            push.partition == id && draft.is_none_or(|draft| draft.clock().contains(push.dot))
-        };
-        let mut shard = self.copies.shard_of(id).lock();
-        if shard.has_conflict(id) {
-            self.inbox.set_drafting(id, true);
-        }
-        shard.overlaps.extract_if(.., is_meant).collect()
-    }
-
     fn confirm_overlaps(&self, call: &mut Call<'_>, overlaps: Vec<Overlap>) {
         // The writes may only be staged, by a thread that has not flushed them yet.
         if overlaps.is_empty() || !self.copies.flush() {
@@ -269,23 +262,17 @@ impl Replica for LocalReplica {
         let is_behind = self.storage().engine().is_behind();
         for overlap in overlaps {
             let mut shard = self.copies.shard_of(overlap.push().partition).lock();
-            let verdict = Verdict::Confirmed(overlap.count());
-            shard
-                .verdicts
-                .add(call.now().mono, overlap.push().dot, verdict);
-            shard.quorums.confirm_push(call, overlap, is_behind);
+            let (dot, correction) = (overlap.push().dot, overlap.correction());
+            (shard.verdicts).add(call.now().mono, dot, Verdict::Confirmed(correction));
+            (shard.quorums).confirm_push(call, overlap.writer(), correction, is_behind);
         }
     }
 
-    fn prolong_overlap(&self, call: &mut Call<'_>, overlap: &Overlap) {
-        let Some(writer) = overlap.writer() else {
-            return;
-        };
-        let question = overlap.question(writer.id);
+    fn prolong_write(&self, call: &mut Call<'_>, writer: WaitingWriter) {
         if writer.node == self.copies.me() {
-            self.copies.prolong_write(call, question);
+            self.copies.prolong_write(call, writer.question);
         } else {
-            call.send(writer.node, PeerMessage::Settling(question));
+            call.send(writer.node, PeerMessage::Settling(writer.question));
         }
     }
 

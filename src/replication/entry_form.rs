@@ -104,7 +104,7 @@ fn completed(wire: OwnedBatch) -> Option<DecisionBatch> {
     let mut decisions: Vec<LoggedDecision> = Vec::with_capacity(wire.decisions.len());
     let mut rest = wire.pushes.into_iter();
     for (decision, (ticket, count, reply)) in wire.decisions.into_iter().enumerate() {
-        let pushes = Vec::with_capacity(count.min(rest.len()));
+        let pushes = Arc::new(Vec::with_capacity(count.min(rest.len())));
         decisions.push(LoggedDecision {
             ticket,
             pushes,
@@ -133,7 +133,7 @@ fn completed(wire: OwnedBatch) -> Option<DecisionBatch> {
                 }
             };
             latest.insert(push.partition, (decision, at, following));
-            decisions[decision].pushes.push(push);
+            Arc::get_mut(&mut decisions[decision].pushes)?.push(push);
         }
     }
     rest.next().is_none().then(|| DecisionBatch {
@@ -179,7 +179,11 @@ impl DecisionBatch {
                 *item = Bytes::new();
             }
         }
-        for push in short.decisions.iter_mut().flat_map(|one| &mut one.pushes) {
+        for push in short
+            .decisions
+            .iter_mut()
+            .flat_map(|one| Arc::make_mut(&mut one.pushes))
+        {
             let item = omitted.get(&push.key);
             push.versions.retain(|dot, _| Some(&dot) != item);
         }
@@ -279,7 +283,7 @@ mod tests {
                 node: NodeId(1),
                 number,
             },
-            pushes: writes.iter().map(&mut write).collect(),
+            pushes: writes.iter().map(&mut write).collect::<Vec<_>>().into(),
             reply: Some(Reply::Number(number)),
         });
         Arc::new(DecisionBatch {
@@ -303,7 +307,7 @@ mod tests {
             &mut batch.decisions[0],
             Bytes::from(vec![7; LONG_ITEM_BYTES]),
         );
-        let (ticket, push) = (pop.ticket, &mut pop.pushes[0]);
+        let (ticket, push) = (pop.ticket, &mut Arc::make_mut(&mut pop.pushes)[0]);
         let (actor, n) = (ActorId::default(), 1);
         let of = vec![Dot { actor, n }];
         push.versions = Versions::one(of[0], version(item.clone(), None));

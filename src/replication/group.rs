@@ -44,8 +44,8 @@ pub enum GroupFate {
 pub struct LoggedDecision {
     /// The request's id on the node that the client asked.
     pub ticket: Ticket,
-    /// The request's writes, in their order.
-    pub pushes: Vec<Push>,
+    /// The request's writes, in their order. The referee shares them until they are applied.
+    pub pushes: Arc<Vec<Push>>,
     /// The reply; none if it would make the entry too long for a message.
     pub reply: Option<Reply>,
 }
@@ -284,7 +284,7 @@ impl LoggedDecision {
 impl DecisionBatch {
     /// The writes of all decisions, in their order.
     pub fn pushes(&self) -> impl Iterator<Item = &Push> + Clone {
-        self.decisions.iter().flat_map(|one| &one.pushes)
+        self.decisions.iter().flat_map(|one| &*one.pushes)
     }
 
     fn bytes(&self) -> usize {

@@ -10,9 +10,9 @@
 //! that exchange, so it can stop anywhere and continue with any peer (PROTOCOL sections 3.3 to
 //! 3.6). [`Pacer`] limits the rate.
 //!
-//! The crate also has the messages and log entries of decisions, the messages about leases, the one
-//! way to wait until a copy has certain writes ([`WriteWait`]), and the order in which a node takes
-//! its locks.
+//! The crate also has the messages and log entries of decisions, the messages about leases, the
+//! [`Referee`] of overlapping writes, the one way to wait until a copy has certain writes
+//! ([`WriteWait`]), and the order in which a node takes its locks.
 //!
 //! Not here, on purpose: a queue of hints for unreachable replicas (anti-entropy replaces it),
 //! retransmission of writes for which no client waits, and failure detection.
@@ -31,11 +31,12 @@ mod lengths;
 mod lock_order;
 mod message;
 mod ordered;
-mod overlap;
 mod pacer;
+mod referee;
 mod refusal;
 mod reply;
 mod request;
+mod review;
 mod row_limits;
 mod storage;
 mod stream;
@@ -70,11 +71,12 @@ pub use message::{
 };
 pub use netdb_core::consistency::{Consistency, ConsistencyLevel, Durability};
 pub use ordered::{OrderedResult, OrderedWrite, ScoreCondition, Side, Stretch};
-pub use overlap::{Overlap, RepeatedWrite, Review, RowState, WaitingWriter, sets_expiry};
 pub use pacer::Pacer;
+pub use referee::{Arrival, Conflicts, Overlap, Referee, Reservation, WaitingWriter};
 pub use refusal::{RequestError, check_elements};
 pub use reply::{KEYS_BYTES_MAX, Reply};
 pub use request::{KeyRead, NamespaceRequest, Request};
+pub use review::{Correction, RepeatedWrite, Review, sets_expiry};
 pub use row_limits::check_step_names;
 pub use row_limits::{RowLimits, WritePolicy, check_element_row, check_value};
 pub use stream::{

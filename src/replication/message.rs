@@ -72,9 +72,8 @@ pub enum PeerMessage {
         /// What the primary must do about writes that overlap with this one.
         review: crate::Review,
     },
-    /// Confirms that a push is applied, now or by an earlier message. The referee adds its own
-    /// [count](crate::Overlap::count) if the writer's count may be wrong.
-    Pushed(QuestionId, Option<u64>),
+    /// Confirms that a push is applied, now or by an earlier message. Only the referee corrects the reply.
+    Pushed(QuestionId, crate::Correction),
     /// Asks for the state of one key (PROTOCOL 3.7).
     Read(QuestionId, Bytes),
     /// The answer to [`PeerMessage::Read`].

@@ -190,8 +190,8 @@ pub enum InjectedFault {
     ReviewBundles,
     /// N98: the referee takes a push before the writes that its writer had seen (R70).
     RefereeByArrival,
-    /// N99: the referee misses a decision that is applied between a write's arrival and its review (R57).
-    ForgetAppliedDecisions,
+    /// N99: the referee judges a write while a decision about its key is still running (R57).
+    JudgeBesideDecision,
     /// N100: the referee counts a write by its copy, which still has the losers of a conflict (R57).
     CountLosers,
     /// N101: a script counts although it has seen a plain write and missed an earlier one (R71).
@@ -230,14 +230,12 @@ pub enum InjectedFault {
     IgnoreCongestion,
     /// N118: the referee orders the first run of a withdrawn write by its arrival (R86).
     ReviewWithdrawnRuns,
-    /// N119: a deletion leaves the items whose pushes have counted the deleted ones (R57).
+    /// N119: a deletion leaves the items whose pushes have counted the deleted ones (R97).
     KeepCountedItems,
-    /// N120: a deletion of several keys writes nothing for a missing key (R87).
+    /// N120: a deletion of several keys or elements writes nothing for a missing one (R87).
     SkipMissingKeys,
     /// N121: the referee does not compare a collection's new expiry time with its key (R88).
     MergeExpiries,
-    /// N122: the referee removes a new value together with all other versions of its row (R57).
-    RemoveLastValue,
     /// N123: the lifetime of a value begins when its client asks (R89).
     BeginLifetimeAtRequest,
     /// N124: the removal of an expiry time that has passed counts as a `PERSIST` (R90).
@@ -254,4 +252,10 @@ pub enum InjectedFault {
     SettleAfterWriter,
     /// N130: a deletion that leaves pages for later steps writes no tombstone (R96).
     ForgetPages,
+    /// N131: the referee accepts an element although its key has got another type (R98).
+    MergeTypes,
+    /// N132: a new value only hides the elements that its key has got meanwhile (R97).
+    HideElements,
+    /// N133: a deletion also removes the unseen writes that have not passed the referee (R97).
+    OrderUnreviewedWrites,
 }

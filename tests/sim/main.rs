@@ -93,8 +93,8 @@ const RARE_SEEDS_MAX: u64 = 600;
 const RARE_SEEDS: [(&str, &[u64]); 4] = [
     ("storm", &[21, 33, 78, 381]),
     ("resharding", &[7, 8]),
-    ("queues on 3", &[3, 4, 23]),
-    ("queues on 5", &[3, 36]),
+    ("queues on 3", &[3, 4, 38]),
+    ("queues on 5", &[3, 12]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.

@@ -30,7 +30,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::PruneDeadActors, 0),
     (InjectedFault::CommitClockBeforeRows, 6),
     (InjectedFault::ReuseActorAfterDrop, 0),
-    (InjectedFault::CloseWithoutFreeze, 29),
+    (InjectedFault::CloseWithoutFreeze, 22),
     (InjectedFault::StripUpToMaximum, 2),
     (InjectedFault::FillUpToMaximum, 0),
     (InjectedFault::FullSyncWithoutRows, 0),

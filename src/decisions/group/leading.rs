@@ -100,18 +100,14 @@ impl RaftGroup {
         }
     }
 
-    /// Confirms the plain writes of a partition that overlap with no decision, and has the others settled.
-    pub(crate) fn referee(&mut self, context: &mut StepContext<'_>, id: PartitionId) {
-        let overlaps = context.replica.take_overlaps(id, None);
-        match self.leadership() {
-            Some((lead, raft)) => {
-                lead.hear_overlaps(context, raft, overlaps);
-                lead.confirm_overlaps(context);
-            }
-            None => {
-                context.inbox.set_drafting(id, false);
-                context.replica.confirm_overlaps(context.call(), overlaps);
-            }
+    /// The referee of a partition has found a conflict. Only a primary can settle that.
+    pub(crate) fn hear_conflict(&mut self, context: &mut StepContext<'_>, id: PartitionId) {
+        if let Some((lead, _)) = self.leadership() {
+            lead.hear_conflict(id);
+        } else if let Some(waiting) =
+            (context.replica).with_referee(id, |_, referee, _| referee.resign())
+        {
+            context.replica.confirm_overlaps(context.call(), waiting);
         }
     }
 

@@ -216,7 +216,7 @@ impl RaftGroup {
                 continue;
             }
             let _authorship = Authorship::of(run.first().and_then(author));
-            let pushes = run.iter().flat_map(|one| &one.pushes);
+            let pushes = run.iter().flat_map(|one| &*one.pushes);
             let pushes = pushes.filter(|push| votes || view.group(push.partition).should_hold);
             // After another error the copy is damaged and is fetched again, with these writes.
             let merged = context.replica.merge(context.call(), pushes.collect());
@@ -278,7 +278,7 @@ impl RaftGroup {
             if let Content::Data(EntryPayload::Retired(id, actors)) = &entry.content {
                 context
                     .replica
-                    .with_copy(*id, |copy, _| copy.note_retired(actors));
+                    .with_copy(*id, |copy| copy.note_retired(actors));
             }
             let batch = EntryPayload::batch_in(&entry.content).cloned();
             if let Some(lead) = &mut seat.lead {
@@ -291,9 +291,6 @@ impl RaftGroup {
                 return self.lose_engine(context);
             }
             if let Some(seat) = &mut self.seat {
-                if let Some((lead, batch)) = seat.lead.as_mut().zip(batch) {
-                    lead.hear_overlaps_of(context, &seat.raft, &batch);
-                }
                 seat.raft.mark_applied();
                 // One side of a split may found a new group, and all nodes then drop this log. So
                 // an owner counts for the reply only when its rows are on the disk: a loss of power
@@ -413,7 +410,7 @@ fn merge_singly(context: &mut StepContext<'_>, decisions: &[LoggedDecision]) {
         .iter()
         .filter(|one| !one.pushes.iter().any(is_here))
     {
-        for push in &decision.pushes {
+        for push in &*decision.pushes {
             let _ = replica.merge(context.call(), vec![push]);
         }
     }

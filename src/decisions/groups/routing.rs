@@ -132,9 +132,9 @@ impl Groups {
                     group.hold_rows(context, from, rows);
                 });
             }
-            GroupInput::Overlaps(id) => {
+            GroupInput::Conflict(id) => {
                 self.hand_to(call, self.scope_of(id), |group, context| {
-                    group.referee(context, id);
+                    group.hear_conflict(context, id);
                 });
             }
             GroupInput::Gaps(id, actors) => {

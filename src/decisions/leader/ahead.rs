@@ -5,13 +5,13 @@
 //! A log keeps a prefix of each term, so a discarded entry leaves no gap, and no dot is issued
 //! twice whatever a disk loses.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::placement::PartitionId;
-use netdb_replication::WritePolicy;
+use netdb_replication::{Referee, WritePolicy};
 use netdb_store::exchange::Push;
-use netdb_store::{PartitionDraft, StoreError};
+use netdb_store::{Partition, PartitionDraft, StoreError};
 
 use crate::context::StepContext;
 
@@ -45,8 +45,6 @@ pub(crate) struct DraftsAhead {
     /// The drafts that no turn is using.
     drafts: BTreeMap<PartitionId, Box<PartitionDraft>>,
     issued: BTreeMap<PartitionId, Issued>,
-    /// The partitions for which the inbox says that this node is drafting.
-    drafting: BTreeSet<PartitionId>,
 }
 
 impl DraftsAhead {
@@ -65,24 +63,24 @@ impl DraftsAhead {
         self.issued.get(&id).is_some_and(|of| of.actor == actor)
     }
 
-    /// Takes a draft that has all plain writes which have arrived, and the `pending` ones.
+    /// Takes a draft that has all plain writes which have arrived, and the `pending` ones. `begin` runs
+    /// under the same lock, so no write arrives between the two.
     pub(crate) fn take<'a>(
         &mut self,
         context: &StepContext<'_>,
         id: PartitionId,
         pending: impl Iterator<Item = &'a Push>,
+        begin: impl FnOnce(&Partition, &mut Referee),
     ) -> Result<(Box<PartitionDraft>, WritePolicy), NoDraft> {
         if !context.scope.has(id) {
             return Err(NoDraft::NotNow);
         }
         let (kept, salt) = (self.drafts.remove(&id), context.random());
-        let taken = context.replica.with_copy(id, |copy, policy| {
+        let taken = context.replica.with_referee(id, |copy, referee, policy| {
             if !context.allows_draft(copy) {
                 return Err(NoDraft::NotNow);
             }
-            if !context.is_alone() && self.drafting.insert(id) {
-                context.inbox.set_drafting(id, true);
-            }
+            begin(copy, referee);
             let kept = kept.filter(|draft| draft.is_backed_by(copy) && draft.is_up_to_date());
             let is_new = kept.is_none();
             Ok((
@@ -127,32 +125,6 @@ impl DraftsAhead {
                 |push: &Push| size_of::<Push>() + push.key.len() + push.versions.value_bytes();
             issued.last = (last.dot.n, index);
             issued.bytes += pushes.iter().map(bytes).sum::<usize>();
-        }
-    }
-
-    /// The index of the last entry with a write to a partition.
-    pub(crate) fn last_entry(&self, id: PartitionId) -> u64 {
-        self.issued.get(&id).map_or(0, |of| of.last.1)
-    }
-
-    /// Notes that a conflict has set the drafting flag of a partition.
-    pub(crate) fn note_drafting(&mut self, id: PartitionId) {
-        self.drafting.insert(id);
-    }
-
-    /// Clears the drafting flag of the partitions that have no decision after the entry `applied`, and
-    /// no conflict. No turn may be running.
-    pub(crate) fn end_drafting(
-        &mut self,
-        context: &StepContext<'_>,
-        applied: u64,
-        has_conflict: impl Fn(&PartitionId) -> bool,
-    ) {
-        let is_over = |id: &PartitionId| {
-            self.issued.get(id).is_none_or(|of| of.last.1 <= applied) && !has_conflict(id)
-        };
-        for id in self.drafting.extract_if(.., is_over) {
-            context.inbox.set_drafting(id, false);
         }
     }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    ConsistencyLevel, Effect, ProposalResult, Request, RequestError, TURN_MAX, WritePolicy,
+    ConsistencyLevel, Effect, ProposalResult, Request, RequestError, Reservation, TURN_MAX,
+    WritePolicy,
 };
 use netdb_store::PartitionDraft;
 
@@ -179,19 +180,24 @@ impl Leadership {
         }
     }
 
-    /// A draft of a partition, with all decisions so far.
+    /// A draft of a partition, with all decisions so far, for a decision that may write the reserved keys.
     pub(super) fn draft(
         &mut self,
         context: &StepContext<'_>,
         raft: &GroupRaft,
         id: PartitionId,
+        reservation: Option<Reservation>,
     ) -> Result<(Box<PartitionDraft>, WritePolicy), NoDraft> {
-        let mut draft = self
-            .drafts
-            .take(context, id, super::pending(raft, self.open.as_ref()));
+        self.referees.end_draft(context, id);
+        let (pending, mut conflicts) = (super::pending(raft, self.open.as_ref()), None);
+        let mut draft = self.drafts.take(context, id, pending, |copy, referee| {
+            conflicts = Some((self.referees).begin_decision(context, copy, referee, reservation));
+        });
         self.is_lost |= matches!(draft, Err(NoDraft::Lost));
-        if let Some((draft, _)) = draft.as_mut().ok().filter(|_| !context.is_alone()) {
-            self.settle_conflicts(context, raft, draft.copy_mut());
+        if let Ok((draft, _)) = &mut draft
+            && let Some(conflicts) = conflicts.filter(|of| !of.overlaps.is_empty())
+        {
+            self.settle_conflicts(context, raft, draft.copy_mut(), conflicts);
         }
         draft
     }
@@ -204,12 +210,14 @@ impl Leadership {
         queued: QueuedProposal,
     ) -> Option<QueuedProposal> {
         let request = &queued.proposal.request;
-        if let Request::Run { program, .. } = request {
+        self.referees.end_decision(context, None);
+        if let Request::Run { program, keys, .. } = request {
             let (id, program) = (context.random(), program.clone());
             let id = context.scope.name_turn(id);
             context.call().push(Effect::Run { turn: id, program });
             self.turn = Some(RunningTurn {
                 id,
+                reservation: Reservation::Keys(keys.as_slice().into()),
                 queued,
                 began: context.awake,
                 earned: Duration::ZERO,
@@ -226,7 +234,7 @@ impl Leadership {
             return None;
         }
         let id = request.partition(&context.keyspace);
-        let (mut draft, policy) = match self.draft(context, raft, id) {
+        let (mut draft, policy) = match self.draft(context, raft, id, Some(Reservation::All)) {
             Ok(draft) => draft,
             Err(NoDraft::NotNow | NoDraft::Lost) => return Some(queued),
             Err(NoDraft::Store(error)) => {

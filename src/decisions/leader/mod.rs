@@ -3,12 +3,11 @@
 //! The primary takes requests (`accept`), and fetches the plain writes of the other owners before its
 //! first decision (`gathering`). It runs one request after the other (`deciding`, `turns`) on drafts
 //! (`ahead`), gathers their writes in entries (`recording`), and answers when enough owners have an
-//! entry (`releases`). It orders plain writes after the decisions that they overlap with (`referee`).
+//! entry (`releases`). It tells the referees of its decisions, and settles their conflicts (`referee`).
 
 mod ahead;
 mod deciding;
 mod gathering;
-mod list_changes;
 mod recording;
 mod referee;
 mod releases;
@@ -24,15 +23,14 @@ use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, ProposalResult, Reminder,
-    SentProposal, SentProposals, extra_time,
+    Reservation, SentProposal, SentProposals, extra_time,
 };
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
 
 use self::ahead::DraftsAhead;
 use self::gathering::Gathering;
-use self::list_changes::ListChanges;
-use self::referee::Referee;
+use self::referee::Referees;
 use self::releases::{Release, Releases};
 use self::told::ToldWrites;
 use super::context::StepContext;
@@ -88,6 +86,8 @@ struct QueuedProposal {
 struct RunningTurn {
     id: u64,
     queued: QueuedProposal,
+    /// The keys that the request names.
+    reservation: Reservation,
     began: Instant,
     /// The extra time that the turn gets for its writes.
     earned: Duration,
@@ -134,8 +134,7 @@ pub(crate) struct Leadership {
     turn: Option<RunningTurn>,
     open: Option<OpenEntry>,
     drafts: DraftsAhead,
-    referee: Referee,
-    list_changes: ListChanges,
+    referees: Referees,
     releases: Releases,
     told: ToldWrites,
     gathering: Gathering,
@@ -204,7 +203,7 @@ impl Leadership {
     }
 
     pub(crate) fn has_parked(&self) -> bool {
-        !self.parked.is_empty() || self.referee.has_conflicts()
+        !self.parked.is_empty() || self.referees.has_conflicts()
     }
 
     /// Whether a decision waits for its reply.
@@ -262,7 +261,6 @@ impl Leadership {
         mandate: &Mandate<'_>,
     ) -> bool {
         self.is_established = raft.is_established();
-        self.list_changes.forget_up_to(raft.applied());
         self.gathering
             .go_on(context, self.group, self.term, mandate, self.is_established);
         let has_majority = raft.has_majority() || context.breaks(InjectedFault::AnswerBeforeCommit);
@@ -287,9 +285,12 @@ impl Leadership {
         }
         // A primary that has lost its majority settles nothing, and plain writes must not wait for it.
         if is_ready && !is_stuck {
-            self.prolong_conflicts(context);
+            self.referees.prolong(context);
         }
         self.expire(context, is_stuck);
+        if self.turn.is_none() {
+            self.referees.end_decision(context, None);
+        }
         if self.is_entry_due(context) {
             self.propose(context, raft);
         }
@@ -337,11 +338,7 @@ impl Leadership {
     /// Answers the decisions up to the entry `last` that enough owners have applied.
     pub(crate) fn answer(&mut self, context: &mut StepContext<'_>, raft: &GroupRaft, last: u64) {
         self.drafts.drop_up_to(raft.applied());
-        if self.turn.is_none() {
-            self.drafts
-                .end_drafting(context, raft.applied(), |id| self.referee.has_conflict(id));
-        }
-        self.confirm_overlaps(context);
+        self.referees.confirm(context);
         if !self.releases.is_empty() {
             self.releases.release(context, raft, last, &mut self.told);
         }
@@ -492,14 +489,9 @@ impl Leadership {
             context.call().push(Effect::Publish(messages));
         }
         self.send_results(context);
-        self.drafts.end_drafting(context, u64::MAX, |_| false);
-        let overlaps = self
-            .releases
-            .take_overlaps()
-            .chain(self.referee.into_overlaps());
-        context
-            .replica
-            .confirm_overlaps(context.call(), overlaps.collect());
+        let mut overlaps = Vec::from_iter(self.releases.take_overlaps());
+        overlaps.append(&mut self.referees.resign(context));
+        context.replica.confirm_overlaps(context.call(), overlaps);
     }
 }
 

@@ -52,14 +52,11 @@ impl Leadership {
         open.used
             .take_if(|_| request.hands_out() || !request.is_write());
         let mut pushes = Vec::new();
-        for (mut draft, mut own) in executed.drafts {
+        for (draft, mut own) in executed.drafts {
             #[cfg(feature = "testing")]
             context.inbox.observe(request, draft.copy(), &own);
             if let Some(used) = &mut open.used {
                 used.insert(draft.copy().id());
-            }
-            if let Some(last) = own.last() {
-                self.list_changes.add(&mut draft, last.dot, index);
             }
             self.drafts.keep(draft, &own, index);
             if pushes.is_empty() {
@@ -76,6 +73,8 @@ impl Leadership {
         let has_writes = !pushes.is_empty();
         open.batch.adds |= executed.adds;
         open.batch.is_forced |= has_writes && consistency.durability == Durability::Always;
+        let pushes = Arc::new(pushes);
+        self.referees.end_decision(context, Some(&pushes));
         let mut effects = (pushes, executed.messages);
         for (queued, reply) in [(queued, executed.reply)].into_iter().chain(joined) {
             self.enter(
@@ -105,7 +104,7 @@ impl Leadership {
         has_writes: bool,
         queued: &QueuedProposal,
         reply: Reply,
-        (pushes, messages): (Vec<Push>, Vec<(Bytes, Bytes)>),
+        (pushes, messages): (Arc<Vec<Push>>, Vec<(Bytes, Bytes)>),
     ) {
         let Some(open) = &mut self.open else { return };
         if context.breaks(InjectedFault::AnswerBeforeCommit) {

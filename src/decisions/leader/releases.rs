@@ -251,7 +251,9 @@ fn may_wait(release: &mut Release, context: &mut StepContext<'_>, slack: Duratio
         && context.every(SETTLING_PAUSE, &mut release.prolonged)
     {
         for overlap in &release.overlaps {
-            context.replica.prolong_overlap(context.call(), overlap);
+            context
+                .replica
+                .prolong_write(context.call(), overlap.writer());
         }
     }
     true

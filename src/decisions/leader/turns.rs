@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::placement::{Keyspace, PartitionId};
-use netdb_replication::{Reply, RequestError, WritePolicy};
+use netdb_replication::{Reply, RequestError, Reservation, WritePolicy};
 use netdb_store::{Authorship, InjectedFault, PartitionDraft, StoreError};
 
 use super::ahead::NoDraft;
@@ -57,10 +57,10 @@ impl Leadership {
         turn: u64,
         id: PartitionId,
     ) -> Result<Option<(Box<PartitionDraft>, WritePolicy)>, StoreError> {
-        if self.running(turn).is_none() {
+        let Some(reservation) = self.running(turn).map(|of| of.reservation.clone()) else {
             return Ok(None);
-        }
-        match self.draft(context, raft, id) {
+        };
+        match self.draft(context, raft, id, Some(reservation)) {
             Ok(lent) => Ok(Some(lent)),
             Err(NoDraft::Store(error)) => Err(error),
             Err(NoDraft::NotNow | NoDraft::Lost) => Ok(None),
@@ -92,6 +92,9 @@ impl Leadership {
                 return Ok(draft
                     .commit(replica, context.call(), answer)?
                     .map(EndedTurn::Committed));
+            }
+            if let Some(running) = self.running(turn) {
+                running.reservation = Reservation::All;
             }
             let redraft = |id| Ok(self.lend(context, raft, turn, id)?.map(|(fresh, _)| fresh));
             Ok(draft

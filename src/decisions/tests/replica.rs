@@ -9,8 +9,8 @@ use netdb_core::clock::{ActorId, Dot, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Change, Changed, Durability, Gate, NodeStorage, Ordered, Rank, Reply, Request, View,
-    WritePolicy,
+    Call, Change, Changed, Durability, Gate, NodeStorage, Ordered, Rank, Referee, Reply, Request,
+    View, WritePolicy,
 };
 use netdb_store::engine::Engine;
 use netdb_store::exchange::Push;
@@ -106,9 +106,17 @@ impl Replica for BareStore {
         Duration::from_secs(10)
     }
 
-    fn lock_copy(&self, id: PartitionId, work: &mut dyn FnMut(&mut Partition, WritePolicy)) {
+    fn lock_copy(
+        &self,
+        id: PartitionId,
+        work: &mut dyn FnMut(&mut Partition, &mut Referee, WritePolicy),
+    ) {
         if id == ONLY {
-            work(&mut self.copy.lock(), WritePolicy::default());
+            work(
+                &mut self.copy.lock(),
+                &mut Referee::default(),
+                WritePolicy::default(),
+            );
         }
     }
 

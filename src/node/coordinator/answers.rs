@@ -5,8 +5,8 @@ use netdb_core::machine::Now;
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, ConsistencyLevel, Durability, Effect, ForwardId, Input, PeerMessage, QuestionId, Reply,
-    ReplyTo, RequestError,
+    Call, ConsistencyLevel, Correction, Durability, Effect, ForwardId, Input, PeerMessage,
+    QuestionId, Reply, ReplyTo, RequestError,
 };
 use netdb_store::{InjectedFault, Partition, StoreError};
 
@@ -119,18 +119,17 @@ impl Coordinator {
         call: &mut Call<'_>,
         from: NodeId,
         question: QuestionId,
-        count: Option<u64>,
+        correction: Correction,
     ) {
         if let Some(mut shard) = self.copies.of_opening(question) {
             let view = self.copies.current_view();
             // A primary that has not heard of its successor counts without the successor's decisions (R77).
-            let is_of_referee = |_: &u64| {
-                self.inbox.last_referee_of(&view, question.partition) == Some(from)
-                    || self.copies.breaks(InjectedFault::TrustAnyReferee)
-            };
-            shard
-                .quorums
-                .recount(call, question.id, count.filter(is_of_referee));
+            if correction != Correction::None
+                && (self.inbox.last_referee_of(&view, question.partition) == Some(from)
+                    || self.copies.breaks(InjectedFault::TrustAnyReferee))
+            {
+                shard.quorums.correct(call, question.id, correction);
+            }
             shard
                 .quorums
                 .pushed(call, &view, from, question.partition, question.id);

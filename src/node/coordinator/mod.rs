@@ -23,7 +23,7 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::value_row;
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_decisions::{GroupInput, Inbox, Proposal};
+use netdb_decisions::{Inbox, Proposal};
 use netdb_replication::{
     Asker, Call, Consistency, ConsistencyLevel, Effect, ForwardedRequest, Ordered, PrimaryMessage,
     ReplicaSet, Reply, ReplyTo, Request, RequestError, Requester, View,
@@ -40,6 +40,7 @@ use crate::copies::Copies;
 use crate::eviction::Eviction;
 use crate::execution::Executor;
 use crate::leases::Permit;
+use crate::refereeing::Refereeing;
 use crate::shard::Shard;
 use crate::shard::route::{Role, Route, delivers, lacked, reads_key, removes};
 use crate::shard::task::{Outcome, Task, WithdrawnWrite, conclude, replied};
@@ -380,19 +381,23 @@ impl Coordinator {
         }
         self.eviction.admit(&request)?;
         let removed = request.key().filter(|_| removes(&request)).cloned();
-        task.is_drafting = shard.is_drafting(task.view, &self.inbox, task.partition);
+        let refereeing = Refereeing::of(&self.copies, &self.inbox, task.view, task.partition);
+        let refereeing = refereeing.filter(|_| {
+            self.copies
+                .leases()
+                .concern(task.view, task.partition, task.consistency.write)
+        });
+        task.needs_verdict = refereeing
+            .as_ref()
+            .zip(request.key())
+            .is_some_and(|(of, key)| of.expect_own(shard, key));
         self.inbox.note_written(task.partition);
         task.is_rewrite = request.rewrites();
         let mut executor = Executor::of_copy(shard, task.partition)?;
         let mut outcome = executor.submit(task, request);
         let is_removing = executor.finish_write(&mut task.call);
-        if let Some(copy) = shard
-            .partitions
-            .get(&task.partition)
-            .filter(|_| task.is_drafting)
-            && shard.quorums.move_own_overlaps(copy, &mut shard.overlaps)
-        {
-            (self.inbox).post(&mut task.call, GroupInput::Overlaps(task.partition));
+        if let Some(refereeing) = refereeing {
+            refereeing.judge_own(shard, &mut task.call, task.needs_verdict);
         }
         if let Some(key) = removed {
             outcome = outcome.and_then(|reply| match reply {

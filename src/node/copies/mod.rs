@@ -366,7 +366,13 @@ impl Copies {
             call.storage_failed(*id, error);
         }
         for id in ids {
-            self.note_arrived(call, &mut self.shard_of(id).lock(), id);
+            let shard = &mut *self.shard_of(id).lock();
+            if let Some((referee, copy)) =
+                shard.referees.get_mut(&id).zip(shard.partitions.get(&id))
+            {
+                referee.forget_applied(copy);
+            }
+            self.note_arrived(call, shard, id);
         }
         stored
     }

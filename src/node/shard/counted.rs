@@ -4,7 +4,7 @@
 
 use netdb_core::clock::Dot;
 use netdb_core::object::Name;
-use netdb_replication::{CollectionResult, OrderedResult, Reply};
+use netdb_replication::{CollectionResult, Correction, OrderedResult, Reply, RequestError, Review};
 use netdb_store::Place;
 use netdb_store::exchange::Push;
 
@@ -15,6 +15,8 @@ pub(crate) enum Counted {
     Deletion,
     /// The deletion with this dot has not found its key.
     MissingKey(Dot),
+    /// The removal has not found this element.
+    MissingElement,
     /// A new expiry time of a collection, which may have lost its elements.
     Expiry,
     Element(Place),
@@ -24,36 +26,53 @@ pub(crate) enum Counted {
 
 impl Counted {
     /// The contribution of the push at index `at` among the `count` pushes of a request. The last
-    /// pushes write elements, one for each of `places`.
-    pub(crate) fn of(push: &Push, at: usize, count: usize, places: &[Place]) -> Self {
+    /// pushes are of elements, one for each of `places`.
+    pub(crate) fn of(
+        push: &Push,
+        at: usize,
+        count: usize,
+        places: &[Place],
+        review: Review,
+    ) -> Self {
+        let is_removal = places.is_empty() || review == Review::Removal;
         match (at + places.len()).checked_sub(count) {
+            Some(_) if push.versions.is_empty() => Self::MissingElement,
             Some(element) => Self::Element(places[element]),
-            None if places.is_empty() && is_deletion(push) => Self::Deletion,
+            None if is_removal && is_deletion(push) => Self::Deletion,
             None => Self::Not,
         }
     }
 
-    /// Whether the referee's count calls for a correction of the reply.
-    pub(crate) fn differs_from(self, count: u64) -> bool {
+    /// Whether the referee's answer differs from the writer's reply.
+    pub(crate) fn is_changed_by(self, correction: Correction) -> bool {
+        let Correction::Count(count) = correction else {
+            return correction == Correction::WrongType;
+        };
         let was_there = count > 0;
         match self {
             Self::Not => false,
             Self::Deletion | Self::Expiry => !was_there,
-            Self::MissingKey(_) => was_there,
+            Self::MissingKey(_) | Self::MissingElement => was_there,
             Self::Element(place) => place.is_new == was_there,
             Self::Length => true,
         }
     }
 
     /// Corrects a wrong reply. A key counts as deleted until its `last` deletion is taken out.
-    pub(crate) fn correct(self, reply: &mut Reply, count: u64, is_last: bool) {
+    pub(crate) fn correct(self, reply: &mut Reply, correction: Correction, is_last: bool) {
+        let Correction::Count(count) = correction else {
+            *reply = Reply::Failed(RequestError::WrongType);
+            return;
+        };
         match (self, reply) {
             (Self::Deletion, Reply::Deleted(dot)) if is_last => *dot = None,
             (Self::MissingKey(own), Reply::Deleted(dot)) => *dot = Some(own),
             (Self::Deletion, Reply::Changed(changed)) if is_last => changed.done = false,
             (Self::Expiry, Reply::Changed(changed)) => changed.done = false,
-            (Self::Deletion, Reply::Altered(result)) => {
-                result.count = result.count.saturating_sub(1);
+            (Self::Deletion | Self::MissingElement, Reply::Altered(result)) => {
+                result.count = result
+                    .count
+                    .saturating_add_signed(if self == Self::Deletion { -1 } else { 1 });
                 result.done = result.count > 0;
             }
             (

@@ -4,12 +4,10 @@
 //! effects to be executed after the lock is released. Each kind of waiting has a type of its own,
 //! which is given the copies that it needs.
 
-pub(crate) mod arrivals;
 mod causal_buffer;
 pub(crate) mod counted;
 pub(crate) mod forward;
 pub(crate) mod held;
-pub(crate) mod lengths;
 pub(crate) mod lost_writes;
 pub(crate) mod pending_write;
 pub(crate) mod push_batch;
@@ -32,8 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::placement::PartitionId;
-use netdb_decisions::Inbox;
-use netdb_replication::{Overlap, View, WritePolicy};
+use netdb_replication::{Referee, View, WritePolicy};
 use netdb_store::Partition;
 
 use self::causal_buffer::CausalBuffer;
@@ -57,8 +54,8 @@ pub(crate) struct Shard {
     pub(crate) held: HeldRequests,
     pub(crate) quorums: Quorums,
     pub(crate) causal_buffer: CausalBuffer,
-    /// On the primary: plain writes that wait to be compared with its decisions.
-    pub(crate) overlaps: Vec<Overlap>,
+    /// For each partition whose overlapping writes this node has ordered.
+    pub(crate) referees: BTreeMap<PartitionId, Referee>,
     pub(crate) removals: RangeRemovals,
     pub(crate) forwards: Forwards,
     pub(crate) verdicts: Verdicts,
@@ -82,7 +79,7 @@ impl Shard {
             forwards: Forwards::new(timeout, first_id, Arc::clone(&leases)),
             quorums: Quorums::new(timeout, leases),
             causal_buffer: CausalBuffer::default(),
-            overlaps: Vec::new(),
+            referees: BTreeMap::new(),
             removals: RangeRemovals::default(),
             verdicts: Verdicts::default(),
             repeats: Repeats::default(),
@@ -93,16 +90,6 @@ impl Shard {
 
     pub(crate) fn partition(&self, id: PartitionId) -> Option<&Partition> {
         self.partitions.get(&id).map(Box::as_ref)
-    }
-
-    /// Whether a plain write waits here whose conflict the primary has yet to settle.
-    pub(crate) fn has_conflict(&self, id: PartitionId) -> bool {
-        (self.overlaps.iter()).any(|of| of.push().partition == id && !of.losers().is_empty())
-    }
-
-    /// Whether plain writes must be compared with decisions that the copy does not have yet.
-    pub(crate) fn is_drafting(&self, view: &View, inbox: &Inbox, id: PartitionId) -> bool {
-        view.decides_nearby(id) && (inbox.is_drafting(id) || self.has_conflict(id))
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
@@ -118,4 +105,13 @@ impl Shard {
         group.is_owner
             && partition.is_some_and(|p| is_whole(p) || group.reachable_owners.is_empty())
     }
+}
+
+/// The copy of a partition, with its referee.
+pub(crate) fn refereed(
+    shard: &mut Shard,
+    id: PartitionId,
+) -> Option<(&mut Partition, &mut Referee)> {
+    let copy = shard.partitions.get_mut(&id)?;
+    Some((copy, shard.referees.entry(id).or_default()))
 }

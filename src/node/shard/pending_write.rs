@@ -6,8 +6,8 @@ use std::time::Duration;
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    Asker, Call, Confirmed, ConsistencyLevel, Durability, Effect, PeerMessage, QuestionId,
-    QuorumGoal, QuorumResult, QuorumWait, RESENDING_TRIPS, ReplicaSet, Reply, ReplyTo,
+    Asker, Call, Confirmed, ConsistencyLevel, Correction, Durability, Effect, PeerMessage,
+    QuestionId, QuorumGoal, QuorumResult, QuorumWait, RESENDING_TRIPS, ReplicaSet, Reply, ReplyTo,
     RequestError, Review, View,
 };
 use netdb_store::exchange::{Push, RangeDelete};
@@ -29,7 +29,7 @@ pub(super) struct PendingWrite {
     /// The write, for sending it again; `None` if no replica gets it.
     pub(super) kept: Option<KeptWrite>,
     pub(super) counted: Counted,
-    /// Whether this node, as the primary, has yet to compare the write with its decisions.
+    /// Whether this node, as the referee, has yet to confirm the write.
     pub(super) awaits_referee: bool,
     pub(super) own_copy: OwnCopy,
 }
@@ -204,9 +204,13 @@ impl Awaited {
 
     /// Changes the reply, unless the client has it already. For a forwarded request, returns the asker and
     /// the new reply.
-    pub(super) fn correct(&mut self, counted: Counted, count: u64) -> Option<(Asker, Reply)> {
+    pub(super) fn correct(
+        &mut self,
+        counted: Counted,
+        correction: Correction,
+    ) -> Option<(Asker, Reply)> {
         let correct = |client: &ReplyTo, done: &mut Reply, is_last| {
-            counted.correct(done, count, is_last);
+            counted.correct(done, correction, is_last);
             Some((client.asker()?, done.clone()))
         };
         match self {

@@ -10,9 +10,9 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, ConsistencyLevel, Durability, Effect, LATE_AFTER, Overlap, PeerMessage, QuestionId,
-    QuorumGoal, QuorumResult, QuorumTracker, Reply, ReplyTo, RequestError, Review, View,
-    WaitingWriter, Within, WriteWait, bundled,
+    Arrival, Call, ConsistencyLevel, Correction, Durability, Effect, LATE_AFTER, Overlap,
+    PeerMessage, QuestionId, QuorumGoal, QuorumResult, QuorumTracker, Reply, ReplyTo, RequestError,
+    Review, View, WaitingWriter, Within, WriteWait, bundled,
 };
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::Push;
@@ -362,22 +362,13 @@ impl Quorums {
         for ((at, push), part_of) in pushes.into_iter().enumerate().zip(parts) {
             let (review, counted) = (reviews.review(at, &push), reviews.counted(at, &push));
             let (id, kept) = self.spread(task, push, review);
-            let mut awaits_referee = false;
-            if let Some(KeptWrite::Push(push, durability, _)) = &kept
-                && review != Review::None
-                && task.is_drafting
+            let awaits_referee = task.needs_verdict && review != Review::None;
+            if let Some(KeptWrite::Push(push, durability, _)) =
+                kept.as_ref().filter(|_| awaits_referee)
             {
-                let (node, durability) = (view.me, *durability);
-                let writer = WaitingWriter {
-                    node,
-                    id,
-                    durability,
-                };
-                let overlap = Overlap::new(push.clone(), review, writer)
-                    .with_length(reviews.length_after(at));
-                let overlap = Some(overlap).filter(Overlap::may_concern);
-                awaits_referee = overlap.is_some();
-                self.own_overlaps.extend(overlap);
+                let writer = WaitingWriter::of(push, view.me, id, *durability);
+                let overlap = Overlap::new(push.clone(), review, writer, Arrival::default());
+                self.own_overlaps.push(overlap);
             }
             let writing = PendingWrite {
                 counted,
@@ -389,47 +380,38 @@ impl Quorums {
         None
     }
 
-    /// Moves the writes of the last request that this node has to referee. Returns whether there are any.
-    pub(crate) fn move_own_overlaps(
-        &mut self,
-        copy: &Partition,
-        overlaps: &mut Vec<Overlap>,
-    ) -> bool {
-        let has_any = !self.own_overlaps.is_empty();
-        (self.own_overlaps.iter_mut()).for_each(|overlap| overlap.note_earlier(copy));
-        overlaps.append(&mut self.own_overlaps);
-        has_any
+    /// Takes the writes of the last request that need a verdict of this node.
+    pub(crate) fn take_own_overlaps(&mut self) -> Vec<Overlap> {
+        std::mem::take(&mut self.own_overlaps)
     }
 
-    /// Confirms a push to its writer.
+    /// Confirms a push to its writer, which may be this node.
     pub(crate) fn confirm_push(
         &mut self,
         call: &mut Call<'_>,
-        mut overlap: Overlap,
+        writer: WaitingWriter,
+        correction: Correction,
         is_behind: bool,
     ) {
-        let Some(WaitingWriter {
+        let WaitingWriter {
             node,
-            id,
+            question,
             durability,
-        }) = overlap.take_writer()
-        else {
-            return;
-        };
-        if node == self.me {
-            self.recount(call, id, overlap.count());
-            if let Some(writing) = self.writes.payload_mut(id) {
-                writing.awaits_referee = false;
-            }
-            return self.review_write(call, &self.leases.view(), id);
+        } = writer;
+        if node != self.me {
+            let confirmed = PeerMessage::Pushed(question, correction);
+            return self.confirm_at(
+                call,
+                Confirmation::Peer(node, confirmed),
+                durability,
+                is_behind,
+            );
         }
-        let confirmed = overlap.confirmation(id);
-        self.confirm_at(
-            call,
-            Confirmation::Peer(node, confirmed),
-            durability,
-            is_behind,
-        );
+        self.correct(call, question.id, correction);
+        if let Some(writing) = self.writes.payload_mut(question.id) {
+            writing.awaits_referee = false;
+        }
+        self.review_write(call, &self.leases.view(), question.id);
     }
 
     /// Gives a confirmation: after the next fsync if `durability` asks for that, or if the disk `is_behind`.
@@ -447,16 +429,16 @@ impl Quorums {
         }
     }
 
-    /// Corrects a write's reply by the referee's [count](Overlap::count). A write that has run before keeps
-    /// its own count, because the referee may have counted that first run.
-    pub(crate) fn recount(&mut self, call: &mut Call<'_>, id: u64, count: Option<u64>) {
-        if let Some(count) = count
+    /// Corrects the reply to a write. A write that has run before keeps its reply, because the referee may
+    /// have counted that first run.
+    pub(crate) fn correct(&mut self, call: &mut Call<'_>, id: u64, correction: Correction) {
+        if correction != Correction::None
             && let Some(writing) = self.writes.payload_mut(id)
             && let counted = std::mem::replace(&mut writing.counted, Counted::Not)
-            && counted.differs_from(count)
+            && counted.is_changed_by(correction)
             && !(writing.part_of.asker()).is_some_and(|of| self.reports.has_earlier_run(of))
         {
-            let corrected = writing.part_of.correct(counted, count);
+            let corrected = writing.part_of.correct(counted, correction);
             if let Some((asker, reply)) = corrected
                 && !self.leases.breaks(InjectedFault::KeepFirstReport)
             {
@@ -620,8 +602,10 @@ impl Quorums {
     ) {
         let copy = copies.get(&awaited.question.partition);
         let is_behind = copy.is_some_and(|copy| copy.rows().is_behind());
-        let confirmation =
-            Confirmation::Peer(awaited.from, PeerMessage::Pushed(awaited.question, None));
+        let confirmation = Confirmation::Peer(
+            awaited.from,
+            PeerMessage::Pushed(awaited.question, Correction::None),
+        );
         self.confirm_at(call, confirmation, awaited.durability, is_behind);
     }
 

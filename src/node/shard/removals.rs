@@ -13,8 +13,8 @@ use netdb_core::machine::Instant;
 use netdb_core::object::{Name, behind_elements};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    Call, Durability, PeerMessage, QuestionId, Reply, Request, RequestError, UNAWAITED, View,
-    WriteWait,
+    Call, Correction, Durability, PeerMessage, QuestionId, Reply, Request, RequestError, UNAWAITED,
+    View, WriteWait,
 };
 use netdb_store::exchange::{NameRange, RangeDelete};
 use netdb_store::{Partition, RangeApplied};
@@ -252,7 +252,7 @@ impl RangeRemovals {
             id: range.id,
             asker: range.deletion.dot.actor,
         };
-        let confirmed = PeerMessage::Pushed(question, None);
+        let confirmed = PeerMessage::Pushed(question, Correction::None);
         match partition.apply_range((*range.deletion).clone()) {
             Ok(RangeApplied::Duplicate) if !partition.rows().is_removing() => {
                 call.send(from, confirmed)

@@ -36,7 +36,12 @@ impl<'a> RequestReviews<'a> {
             (None, ..) => Review::None,
             // A deletion that has found only popped items counts as earlier than any other write.
             (_, Reply::Deleted(None), _) if !task.is_deletion => Review::None,
-            (Some([]), Reply::Altered(_), _) => Review::Removal,
+            (Some(places), Reply::Altered(_), _)
+                if places.is_empty()
+                    || pushes.last().is_some_and(|last| last.versions.is_empty()) =>
+            {
+                Review::Removal
+            }
             (_, Reply::Deleted(_), _) => Review::Deletion,
             _ if task.is_deletion => Review::Deletion,
             (.., Some(withdrawn)) => Review::Repeat(withdrawn.first_run.before_ms),
@@ -109,7 +114,7 @@ impl<'a> RequestReviews<'a> {
         } else if self.length_after(at).is_some() {
             Counted::Length
         } else {
-            Counted::of(push, at, self.count, self.places)
+            Counted::of(push, at, self.count, self.places, self.review)
         }
     }
 

@@ -39,8 +39,8 @@ pub(crate) struct Task<'a> {
     pub(crate) view: &'a View,
     /// Whether the caller flushes before it acts on the effects, so that a commit may be staged.
     pub(crate) may_stage: bool,
-    /// Whether this node is the primary, and may have decisions for the partition that its copy lacks.
-    pub(crate) is_drafting: bool,
+    /// Whether this node is the referee, and the key has changes that its copy lacks.
+    pub(crate) needs_verdict: bool,
     /// Whether the request writes the value again that it finds.
     pub(crate) is_rewrite: bool,
     /// Whether the request deletes its key, although its reply does not say so: by an expiry time that has
@@ -79,7 +79,7 @@ impl<'a> Task<'a> {
             consistency,
             view,
             may_stage: false,
-            is_drafting: false,
+            needs_verdict: false,
             is_rewrite: false,
             is_deletion: false,
             leaves_rows: false,

@@ -5,19 +5,20 @@
 
 use netdb_core::clock::Dot;
 use netdb_core::machine::Instant;
+use netdb_replication::Correction;
 
 use super::recent::RecentWrites;
 
 /// The state of a push's review.
 #[derive(Clone, Copy)]
 pub(crate) enum Verdict {
-    /// The primary has yet to compare the write with its decisions, and will then confirm it.
+    /// The write waits for a decision, and will then be confirmed.
     Pending,
-    /// The write was confirmed with this [count](netdb_replication::Overlap::count).
-    Confirmed(Option<u64>),
+    /// The write was confirmed with this correction.
+    Confirmed(Correction),
 }
 
-/// The verdicts of one shard. A push that was confirmed at once and without a count has none.
+/// The verdicts of one shard. A push that was confirmed at once and without a correction has none.
 #[derive(Default)]
 pub(crate) struct Verdicts(RecentWrites<(Dot, Verdict)>);
 

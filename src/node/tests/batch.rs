@@ -10,7 +10,9 @@ use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request};
 use crate::{Effect, Node, Waiter};
 use netdb_core::codec;
-use netdb_replication::{BundleRun, Call, ConsistencyLevel, PeerMessage, QuestionId, bundled};
+use netdb_replication::{
+    BundleRun, Call, ConsistencyLevel, Correction, PeerMessage, QuestionId, bundled,
+};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -148,7 +150,7 @@ fn a_write_that_waits_is_answered_after_the_streak() {
             id,
             asker: to,
         },
-        None,
+        Correction::None,
     );
     effects.clear();
     node.receive(at(2), PEER, pushed, &mut effects);

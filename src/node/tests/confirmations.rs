@@ -10,7 +10,7 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Effect, Node, Waiter};
-use netdb_replication::{ConsistencyLevel, Durability, PeerMessage, QuestionId};
+use netdb_replication::{ConsistencyLevel, Correction, Durability, PeerMessage, QuestionId};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
@@ -225,7 +225,7 @@ fn a_write_that_has_come_by_another_way_is_confirmed_once_the_disk_has_it() {
         &mut told,
     );
     assert_eq!(told, [Effect::FsyncNow], "not confirmed yet");
-    let message = PeerMessage::Pushed(question, None);
+    let message = PeerMessage::Pushed(question, Correction::None);
     assert_eq!(sync(&replica, true), [Effect::Send { to: ME, message }]);
 }
 

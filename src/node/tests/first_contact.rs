@@ -16,7 +16,9 @@ use rand::rngs::SmallRng;
 use super::support::{at, params, remembering};
 use crate::request::{Consistency, Reply, Request, RequestError};
 use crate::{Effect, Node};
-use netdb_replication::{CollectionWrite, ConsistencyLevel, PeerMessage, PutMode, QuestionId};
+use netdb_replication::{
+    CollectionWrite, ConsistencyLevel, Correction, PeerMessage, PutMode, QuestionId,
+};
 
 const ME: NodeId = NodeId(1);
 const OTHERS: [NodeId; 2] = [NodeId(2), NodeId(3)];
@@ -97,7 +99,7 @@ fn a_write_right_after_a_start_waits_for_the_first_member_that_is_met() {
             id,
             asker: opening(&node),
         },
-        None,
+        Correction::None,
     );
     node.receive(at(40), OTHERS[0], pushed, &mut effects);
     assert!(
@@ -168,7 +170,7 @@ fn a_member_whose_link_was_reset_gets_the_requests_that_wait_for_it() {
             id,
             asker: opening(&node),
         },
-        None,
+        Correction::None,
     );
     node.receive(at(20), OTHERS[0], pushed.clone(), &mut lost);
 

@@ -2,7 +2,6 @@
 
 use std::borrow::Borrow;
 
-use netdb_core::object::Row;
 use smallvec::SmallVec;
 
 use super::push_step::{MergedDots, PushStep, TakenPushes};
@@ -18,14 +17,14 @@ const TOGETHER_MAX: usize = 1024;
 
 /// How an arriving push relates to the other writes of its row. The referee orders writes by the
 /// arrival of their pushes, even if a delta has brought a write earlier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PushArrival {
     /// The write is ordered already: its push came before, or a later write includes it.
     Ordered,
     /// The writer had seen all writes of the row.
     Alone,
-    /// The row has writes that are concurrent with the push: neither writer had seen the other's
-    /// write.
-    Overlapping(Row),
+    /// The row may have writes that the writer has not seen.
+    Overlapping,
 }
 
 /// Who has made the pushes of a step.
@@ -159,8 +158,8 @@ impl Partition {
         self.learn([&push.versions], merged.conflicts, wall_ms);
     }
 
-    /// Notes the arrival of a push that is about to be applied. As a rule that takes no read.
-    pub fn note_arrival(&mut self, push: &Push) -> PushArrival {
+    /// Notes the arrival of a push that is about to be applied.
+    pub fn note_arrival(&self, push: &Push) -> PushArrival {
         let is_known = self.rows.clock().contains(push.dot);
         if is_known {
             let mut frontier = Vec::from_iter(self.log.frontier(&push.key));
@@ -173,12 +172,12 @@ impl Partition {
             frontier.retain(|dot| *dot != push.dot && push.context.contains(*dot));
             self.log.include(frontier);
         }
-        let has_unseen = self.log.has_unseen_by(push) || self.ranges.has_unseen_by(push);
-        match has_unseen.then(|| self.rows.row(&push.key)) {
-            Some(Ok(row)) if is_known || row.known(push.dot.actor) < push.dot.n => {
-                PushArrival::Overlapping(row)
-            }
-            _ => PushArrival::Alone,
+        // A known write has removed what it had seen, so its row would look as if another write had done that.
+        let may_have_dropped = !is_known && self.log.has_dropped_unseen_by(push);
+        if may_have_dropped || self.log.has_unseen_by(push) || self.ranges.has_unseen_by(push) {
+            PushArrival::Overlapping
+        } else {
+            PushArrival::Alone
         }
     }
 

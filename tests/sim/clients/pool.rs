@@ -14,7 +14,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::object::{CollectionKind, key_of};
 use netdb_node::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, OrderedWrite,
-    PeerMessage, PutMode, Reply, Request, Review, SetExpiry, Side,
+    PutMode, Reply, Request, RequestError, SetExpiry, Side,
 };
 use netdb_store::exchange::Delta;
 use rand::RngExt;
@@ -49,7 +49,13 @@ pub const OVERLAP_MAX: Duration = Duration::from_millis(150);
 const CAUSAL_WAIT: Duration = Duration::from_micros(124_800);
 
 /// The number in a key or in its one field, the presence of its one member as a zero, or its length.
-type State = Option<i64>;
+type Content = Option<i64>;
+
+/// The kind of a key's elements, none for a string, and the key's content.
+type State = Option<(Option<CollectionKind>, i64)>;
+
+/// Stands for the error `WRONGTYPE` among the numbers that commands answer.
+const WRONG_TYPE: i64 = -1;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Command {
@@ -75,8 +81,32 @@ pub enum Command {
 }
 
 impl Command {
+    /// The kind of elements that the command reads or writes.
+    fn kind(self) -> Option<CollectionKind> {
+        match self {
+            Self::IsMember | Self::Add | Self::Remove => Some(CollectionKind::Set),
+            Self::SetField(_) | Self::SetFieldNx(_) | Self::GetField => Some(CollectionKind::Hash),
+            Self::Push | Self::PushIfExists | Self::PushInScript | Self::Length => {
+                Some(CollectionKind::List)
+            }
+            _ => None,
+        }
+    }
+
     /// The reply of Redis, and the state after it.
     fn in_redis(self, state: State) -> (Option<i64>, State) {
+        let (kind, content) = state.unzip();
+        let kind = match (self, kind) {
+            (Self::SetNx(_) | Self::Expire, Some(kind)) => kind,
+            (Self::Set(_) | Self::Del, _) => None,
+            (_, Some(kind)) if kind != self.kind() => return (Some(WRONG_TYPE), state),
+            _ => self.kind(),
+        };
+        let (reply, content) = self.on_own_type(content);
+        (reply, content.map(|content| (kind, content)))
+    }
+
+    fn on_own_type(self, state: Content) -> (Option<i64>, Content) {
         let yes = |is_so: bool| Some(i64::from(is_so));
         match self {
             Self::Get | Self::GetField => (state, state),
@@ -203,6 +233,7 @@ impl Command {
     fn read(self, reply: &Reply) -> Option<Option<i64>> {
         let number = |text: &[u8]| String::from_utf8_lossy(text).parse().expect("a number");
         Some(match (self, reply) {
+            (_, Reply::Failed(RequestError::WrongType)) => Some(WRONG_TYPE),
             (_, Reply::Failed(_)) => return None,
             (_, Reply::Value(value)) => value.as_deref().map(number),
             (_, Reply::Values(values)) => values[0].as_deref().map(number),
@@ -221,7 +252,7 @@ impl Command {
 }
 
 /// Whether the referee can order these commands only if each write reaches it in time, and not by a
-/// delta: they are more than two, or a push and another write of a list.
+/// delta: they are more than two, a push and another write of a list, or of different types.
 fn needs_every_push(commands: impl ExactSizeIterator<Item = Command> + Clone) -> bool {
     let is_push = |of: &Command| {
         matches!(
@@ -230,7 +261,13 @@ fn needs_every_push(commands: impl ExactSizeIterator<Item = Command> + Clone) ->
         )
     };
     let has_deletion = commands.clone().any(|of| of == Command::Del);
-    commands.len() > 2 || commands.filter(is_push).count() + usize::from(has_deletion) > 1
+    let kinds = commands
+        .clone()
+        .filter(|of| *of != Command::Del)
+        .map(Command::kind);
+    BTreeSet::from_iter(kinds).len() > 1
+        || commands.len() > 2
+        || commands.filter(is_push).count() + usize::from(has_deletion) > 1
 }
 
 /// Adds the states in which Redis ends if it gives these replies in some order.
@@ -276,13 +313,30 @@ struct Client {
 }
 
 impl Client {
+    /// Whether the client's key gets commands of all types.
+    fn changes_types(&self) -> bool {
+        self.has_set && self.key % 4 == 3
+    }
+
     /// The commands for the type of the client's key, a read first. Each entry is equally likely.
     fn commands(&self, value: i64) -> Vec<Command> {
         use Command::{
             Add, Del, Expire, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushIfExists,
             PushInScript, Remove, Set, SetField, SetFieldNx, SetNx,
         };
-        match self.has_set.then_some(self.key % 3) {
+        match self.has_set.then_some(self.key % 4) {
+            _ if self.changes_types() => vec![
+                Get,
+                Set(value),
+                Incr,
+                Add,
+                Remove,
+                SetField(value),
+                Push,
+                Del,
+                Del,
+                Del,
+            ],
             Some(0) => vec![IsMember, Add, Add, Remove, Del],
             Some(1) => vec![
                 GetField,
@@ -403,7 +457,7 @@ impl World {
     }
 
     fn next_round(&mut self, client: usize) {
-        use Command::{Del, Get, Push, PushIfExists, PushInScript};
+        use Command::{Get, Push};
         let of = &self.pool.clients[client];
         let mut nodes = self.plan.profile.nodes_in(of.region);
         nodes.retain(|node| self.takes_clients(*node) && !self.nodes[*node].leaving);
@@ -416,8 +470,9 @@ impl World {
             let command = *of.commands(value).choose(&mut self.rng).expect("some");
             calls.push((*nodes.choose(&mut self.rng).expect("some"), command));
         }
-        // A read may see one of two writes that are under way before the primary has ordered them.
-        if calls.len() > 2 && calls.iter().any(|call| call.1.is_read()) {
+        // A read may see one of two writes that are under way before the primary has ordered them. A
+        // write that finds another type is such a read.
+        if of.changes_types() || calls.iter().any(|call| call.1.is_read()) {
             calls.truncate(2);
         }
         // A plain write takes no far round trip, so it merges with a far decision beside it.
@@ -433,20 +488,9 @@ impl World {
         {
             calls.truncate(1);
         }
-        // The item of a decision stays if a delta brings a deletion to the primary before its push. A referee
-        // that lacks a far decision does not count.
-        let has = |command| calls.iter().any(|call| call.1 == command);
-        if has(Del) && (has(PushIfExists) || has(PushInScript))
-            || has(Push) && calls.iter().any(is_far)
-        {
+        // A referee that lacks a far decision does not count a list.
+        if calls.iter().any(|call| call.1 == Push) && calls.iter().any(is_far) {
             calls.truncate(1);
-        }
-        // A second push may count an item whose removal is not applied yet.
-        if [Del, Push]
-            .iter()
-            .all(|command| calls.iter().any(|call| call.1 == *command))
-        {
-            calls.truncate(2);
         }
         let of = &mut self.pool.clients[client];
         (of.last_read, of.rounds_left) = (Some(of.commands(0)[0]), of.rounds_left - 1);
@@ -635,31 +679,6 @@ impl World {
         }
     }
 
-    /// A message reaches a node. A referee without a lease leaves the item of a push beside a deletion.
-    pub fn see_pool_deletion(&mut self, node: usize, message: &PeerMessage) {
-        for part in message.parts() {
-            let PeerMessage::Push {
-                push,
-                review: Review::DeletionEnd,
-                ..
-            } = part
-            else {
-                continue;
-            };
-            let has_push = |of: &Client| {
-                of.calls.iter().any(|call| call.command == Command::Push)
-                    && *key_of(&push.key) == *format!("{PREFIX}{}", of.key).as_bytes()
-            };
-            if let Some(client) = self.pool.clients.iter().position(has_push) {
-                let mut is_excused = false;
-                self.with_data(node, |data, now, _| {
-                    is_excused = data.referees_without_lease(now, push.partition)
-                });
-                self.pool.clients[client].is_excused |= is_excused;
-            }
-        }
-    }
-
     /// A command is forwarded.
     pub fn see_pool_forward(&mut self, id: usize, forward: u64) {
         self.excuse_outsider(id);
@@ -690,7 +709,7 @@ impl World {
         self.pool.succeeded += usize::from(!matches!(reply, Reply::Failed(_)));
         self.excuse_outsider(id);
         self.excuse_pool_clients();
-        if self.plan.profile.has_strikes {
+        if self.plan.profile.has_strikes && *reply != Reply::Failed(RequestError::WrongType) {
             let of = &self.pool.clients[client];
             self.check_service(of.calls[call].node, of.calls[call].command, of.began, reply);
         }

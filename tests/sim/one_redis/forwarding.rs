@@ -564,11 +564,7 @@ fn a_reply_makes_no_read_wait_for_a_write_that_only_the_primary_has() {
         let [primary, .., outsider] = world.warm_up_sharded()?;
         world.net.leak = rows_are_lost(primary);
         world.send_to_pool(0, &[(outsider, Incr)]);
-        let id = world
-            .data(primary)
-            .keyspace()
-            .partition_of(&world.pool_key(0));
-        while !world.data(primary).decisions().inbox().is_drafting(id) {
+        while !world.data(primary).has_pending_decision(&world.pool_key(0)) {
             world.run_until(world.now + Duration::from_micros(20))?;
         }
         world.run_until(world.now + Duration::from_micros(100))?;

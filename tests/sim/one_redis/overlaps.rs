@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::VoterRegions;
-use netdb_node::replication::ConsistencyLevel::Quorum;
+use netdb_node::replication::ConsistencyLevel::{One, Quorum};
 use netdb_node::replication::{
     Call, Change, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, PeerMessage, PutMode,
     Reply, Request, SetExpiry, bundled,
@@ -13,11 +13,11 @@ use netdb_node::replication::{
 use netdb_store::InjectedFault;
 
 use super::{INVARIANT, rows_are_lost, with_strikes};
-use crate::canaries::{FAILOVER_MS, notices, play, quiet, with};
+use crate::canaries::{FAILOVER_MS, Played, notices, play, quiet, with};
 use crate::clients::ledger::LedgerUse;
 use crate::clients::pool::Command::{
-    self, Add, Del, Expire, Get, GetField, GetSet, Incr, Length, Push, PushIfExists, PushInScript,
-    Remove, Set, SetField,
+    self, Add, Del, Expire, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushIfExists,
+    PushInScript, Remove, Set, SetField,
 };
 use crate::clients::pool::IGNORED;
 use crate::hold;
@@ -172,32 +172,113 @@ fn a_deletion_must_take_the_item_of_a_push_that_has_counted_the_list() {
 }
 
 #[test]
+fn a_push_must_not_count_an_item_that_has_lost_to_a_deletion() {
+    let calls = [(0, Push), (1, Del), (2, Push)];
+    notices_in_rounds(
+        InjectedFault::CountLosers,
+        Push,
+        &calls,
+        Duration::from_micros(5),
+    );
+}
+
+#[test]
+fn only_one_of_two_commands_may_give_a_key_its_type() {
+    for calls in [
+        [(0, Add), (1, SetField(1))],
+        [(0, Incr), (1, Push)],
+        [(1, Incr), (0, Add)],
+    ] {
+        notices_in_rounds(
+            InjectedFault::MergeTypes,
+            Del,
+            &calls,
+            Duration::from_micros(15),
+        );
+    }
+}
+
+#[test]
+fn a_member_must_not_show_when_the_value_beside_it_has_expired() {
+    const REPLACED: &str = "a_value_replaces_all_elements";
+    notices(
+        REPLACED,
+        with(InjectedFault::HideElements, quiet()),
+        |world| {
+            let [primary, node, _] = world.warm_up()?;
+            let key = Bytes::from("pool:covered");
+            let change = Change::Set {
+                value: "1".into(),
+                ends: SetExpiry::At(world.now_at(node).wall_ms + 1_000),
+                only_if: OnlyIf::Always,
+                is_swap: false,
+            };
+            world.begin_on(primary, Add, &key);
+            world.request(
+                node,
+                Request::Update {
+                    key: key.clone(),
+                    change,
+                },
+                Quorum,
+            )?;
+            world.pass(2_000)?;
+            world.demand(
+                REPLACED,
+                world.read_on(node, IsMember, &key) == Some(Reply::Number(0)),
+            )
+        },
+    );
+}
+
+/// A write at `write=one` asks for no review, like that of an isolated node.
+#[test]
+fn a_deletion_must_leave_a_write_that_has_not_passed_the_referee() {
+    const MERGES: &str = "an_unordered_write_merges";
+    notices(
+        MERGES,
+        with(InjectedFault::OrderUnreviewedWrites, quiet()),
+        |world| {
+            let [primary, node, _] = world.warm_up()?;
+            let key = Bytes::from("pool:list");
+            world.request(node, Push.request(key.clone()), Quorum)?;
+            world.send_request(primary, Push.request(key.clone()), One);
+            world.request(node, Del.request(key.clone()), Quorum)?;
+            world.pass(500)?;
+            world.demand(
+                MERGES,
+                world.read_on(node, Length, &key) == Some(Reply::Number(1)),
+            )
+        },
+    );
+}
+
+#[test]
 fn only_the_referee_of_a_region_may_rewrite_a_value_with_concurrent_writes() {
-    expire_beside(Set(9));
-    expire_beside(Del);
+    let profile = regions(VoterRegions::Home, 80);
+    let profiles = with(InjectedFault::RewriteSiblingsAnywhere, profile.clone());
+    notices(INVARIANT, profiles, |world| expire_beside(world, Set(9)));
+    play("expiry-of-deleted", profile, |world| {
+        expire_beside(world, Del)
+    })
+    .expect("it holds");
 }
 
 /// A write and the referee's `EXPIRE` overlap. The node of the write shows the old value until the referee
 /// has removed it, and gets a second `EXPIRE` meanwhile.
-fn expire_beside(write: Command) {
-    let profiles = with(
-        InjectedFault::RewriteSiblingsAnywhere,
-        regions(VoterRegions::Home, 80),
-    );
-    notices(INVARIANT, profiles, |world| {
-        let (referee, near) = delay_pushes_to_far_referee(world)?;
-        for value in 0..5 {
-            world.command(referee, Set(value))?;
-            world.command(near[0], Get)?;
-            for call in [(near[0], write), (referee, Expire), (near[0], Expire)] {
-                world.send_to_pool(0, &[call]);
-                world.pass(2)?;
-            }
-            world.pass(500)?;
-            world.command(near[1], Get)?;
+fn expire_beside(world: &mut World, write: Command) -> Played {
+    let (referee, near) = delay_pushes_to_far_referee(world)?;
+    for value in 0..5 {
+        world.command(referee, Set(value))?;
+        world.command(near[0], Get)?;
+        for call in [(near[0], write), (referee, Expire), (near[0], Expire)] {
+            world.send_to_pool(0, &[call]);
+            world.pass(2)?;
         }
-        Ok(())
-    });
+        world.pass(500)?;
+        world.command(near[1], Get)?;
+    }
+    Ok(())
 }
 
 /// The second `EXPIRE` has replaced the version of the first one, which loses to the `DEL`.
@@ -242,9 +323,9 @@ fn the_referee_must_take_a_write_after_those_that_it_replaces() {
 }
 
 #[test]
-fn the_referee_must_know_a_decision_that_was_applied_after_the_write_came() {
-    let (calls, lag) = ([(0, Incr), (1, Del)], Duration::from_micros(15));
-    notices_in_rounds(InjectedFault::ForgetAppliedDecisions, Set(5), &calls, lag);
+fn a_write_must_wait_for_the_running_script_that_names_its_key() {
+    let (calls, lag) = ([(0, PushInScript), (1, Push)], Duration::from_micros(15));
+    notices_in_rounds(InjectedFault::JudgeBesideDecision, Push, &calls, lag);
 }
 
 #[test]
@@ -313,8 +394,7 @@ fn a_write_after_a_decision_must_replace_the_value_that_the_decision_saw() {
 #[test]
 fn three_writes_at_once_must_leave_a_value() {
     const STAYS: &str = "a_written_key_has_a_value";
-    let profiles = with(InjectedFault::RemoveLastValue, quiet());
-    notices(STAYS, profiles, |world| {
+    let played = play("three-writes", quiet(), |world| {
         let [primary, node, _] = world.warm_up()?;
         world.net.late_pushes_to = Some((primary, PUSH_DELAY));
         for round in 0..30 {
@@ -342,6 +422,7 @@ fn three_writes_at_once_must_leave_a_value() {
         }
         Ok(())
     });
+    played.expect("it holds");
 }
 
 /// The primary creates one key and then changes the other. A `DEL` that takes the change is later than
@@ -460,7 +541,7 @@ fn the_elements_of_one_command_must_reach_each_copy_together() {
                 world.run_until(world.now + Duration::from_micros(100))?;
                 let is_whole = |node: &usize| {
                     let (data, now) = (world.data(*node), world.now_at(*node));
-                    let (me, count) = (data.view().me, Command::IsMember.request(key.clone()));
+                    let (me, count) = (data.view().me, IsMember.request(key.clone()));
                     let count =
                         (data.coordinator()).ask_owner(now, me, count, || IGNORED, &mut Vec::new());
                     matches!(count, Some(Reply::Number(0 | 100)))
@@ -575,7 +656,7 @@ fn the_referee_must_compare_a_write_that_a_delta_has_brought_first() {
 #[test]
 fn a_deletion_that_finds_nothing_must_wait_for_the_one_before_it() {
     // The set is the last collection of its partition.
-    for (write, read) in [(Set(2), Get), (Add, Command::IsMember)] {
+    for (write, read) in [(Set(2), Get), (Add, IsMember)] {
         let profiles = with(InjectedFault::AnswerNeedlessDeletion, quiet());
         notices(INVARIANT, profiles, |world| {
             let [first, second, reader] = world.warm_up()?;

@@ -675,7 +675,6 @@ impl World {
                     .iter()
                     .skip(1)
                     .for_each(|other| self.tell_message(from, to, other));
-                frame.iter().for_each(|one| self.see_pool_deletion(to, one));
                 let news: Vec<_> = frame.iter().map(|m| self.see_push(to, m)).collect();
                 self.act(to, |process, now| process.messages(now, from, frame));
                 news.into_iter().for_each(|news| self.see_pushed(to, news));

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use bytes::Bytes;
 use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::Now;
 use netdb_core::placement::{Founding, PartitionId, Phase, Profile, RegionRule, Roster, SYSTEM};
@@ -87,11 +88,11 @@ impl Node {
         self.copies().leases().is_timely(referee)
     }
 
-    /// Whether this node is the referee of a partition, and its copy may lack acknowledged writes.
-    pub fn referees_without_lease(&self, now: Now, id: PartitionId) -> bool {
-        let view = self.view();
-        view.referee(id) == Some(view.me)
-            && !(view.group(id).is_owner && self.copies().leases().is_current(Some(id), now.mono))
+    /// Whether this node, as the primary, has decided a write of `key` that its copy lacks.
+    pub fn has_pending_decision(&self, key: &Bytes) -> bool {
+        let id = self.keyspace().partition_of(key);
+        let shard = self.copies().shard_of(id).lock();
+        shard.referees.get(&id).is_some_and(|of| of.is_ahead(key))
     }
 
     /// Treats all copies as incomplete until a peer says otherwise.

@@ -40,7 +40,7 @@ impl PartitionDraft {
         original.earlier.has_sums |= self.copy.earlier.has_sums;
         if self.begun_after == original.clock().base(original.actor())
             && terms.is_of_only_copy == original.is_only_copy()
-            && !self.is_overtaken()
+            && !self.is_overtaken(|_| false)
         {
             return Ok(self.take_pushes());
         }

@@ -12,18 +12,18 @@
 mod adoption;
 pub(super) mod snapshot;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot};
-use netdb_core::object::{CollectionKind, borrowed_value_row, end_row, shared_key_of};
+use netdb_core::object::{borrowed_value_row, end_row, shared_key_of};
 
 use crate::engine::Overlay;
 use crate::exchange::Push;
 use crate::partition::{DraftTerms, Partition};
-use crate::{StoreError, VisibleKey, Write};
+use crate::{StoreError, Write};
 
 /// About how many bytes a push takes besides its row's name and value.
 const PUSH_BYTES: usize = 256;
@@ -39,8 +39,6 @@ pub struct PartitionDraft {
     bytes: usize,
     /// The pushes of the draft's writes.
     pushes: Vec<Push>,
-    /// For each list that those writes have changed, its length before them and the time of that count.
-    list_lengths: BTreeMap<Bytes, (u64, u64)>,
 }
 
 impl PartitionDraft {
@@ -62,7 +60,6 @@ impl PartitionDraft {
             writes: Vec::new(),
             bytes: 0,
             pushes: Vec::new(),
-            list_lengths: BTreeMap::new(),
         }))
     }
 
@@ -99,22 +96,6 @@ impl PartitionDraft {
         self.writes.clear();
         self.bytes = 0;
         mem::take(&mut self.pushes)
-    }
-
-    /// When and by how many items the writes since the last call have grown each list, in a draft that is ahead.
-    pub fn take_list_growths(&mut self) -> impl Iterator<Item = (Bytes, u64, i64)> {
-        let (lengths, keys) = (mem::take(&mut self.list_lengths), self.copy.keys());
-        lengths
-            .into_iter()
-            .filter_map(move |(key, (before, wall_ms))| {
-                // Redis would refuse a push to a key of another type, so a push counts as earlier than such a write.
-                let shown = keys.shown(&key, wall_ms).ok()?;
-                if shown.is_some_and(|shown| shown != VisibleKey::Elements(CollectionKind::List)) {
-                    return None;
-                }
-                let after = keys.list_length(&key, wall_ms).ok()?;
-                Some((key, wall_ms, after.checked_signed_diff(before)?))
-            })
     }
 
     /// Whether the original has had no plain write since this draft was made.
@@ -178,15 +159,16 @@ impl PartitionDraft {
 
     /// Whether the original has meanwhile written a row that this draft has written too, or has deleted
     /// the key of such a row. A new expiry counts only if the draft has removed the key: otherwise
-    /// the expiry is simply the later write.
-    pub fn is_overtaken(&self) -> bool {
+    /// the expiry is simply the later write. Keys whose writes `will_follow` the draft do not count.
+    pub fn is_overtaken(&self, will_follow: impl Fn(&[u8]) -> bool) -> bool {
         let has_changed = |row: &[u8]| self.snapshot.has_changed_below(row);
         let is_overtaken = |(row, _, wall_ms): &(Bytes, Write, u64)| {
             let key = shared_key_of(row);
             let is_removed = || !matches!(self.copy.keys().shown(&key, *wall_ms), Ok(Some(_)));
-            has_changed(row)
+            let has_met = has_changed(row)
                 || has_changed(&borrowed_value_row(&key))
-                || has_changed(&end_row(&key)) && is_removed()
+                || has_changed(&end_row(&key)) && is_removed();
+            has_met && !will_follow(&key)
         };
         !self.is_up_to_date() && self.writes.iter().any(is_overtaken)
     }
@@ -236,14 +218,6 @@ impl PartitionDraft {
         writes: &[(Bytes, Write)],
         wall_ms: u64,
     ) -> Result<Vec<Push>, StoreError> {
-        let is_ahead = self.copy.draft.is_some_and(|terms| terms.is_ahead);
-        let items = (writes.iter()).filter(|(row, _)| is_ahead && CollectionKind::List.is_of(row));
-        for key in items.map(|(row, _)| shared_key_of(row)) {
-            if !self.list_lengths.contains_key(&key) {
-                let length = self.copy.keys().list_length(&key, wall_ms)?;
-                self.list_lengths.insert(key, (length, wall_ms));
-            }
-        }
         (self.copy.writer()).write_as_of(writes.iter().cloned(), wall_ms)
     }
 }

@@ -1,7 +1,5 @@
 //! The elements of collections, and when they expire.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 use netdb_core::clock::Hlc;
 use netdb_core::object::{
@@ -155,17 +153,6 @@ impl Keys<'_> {
         })
     }
 
-    /// The times between the two expiries of `key` that enclose `written_ms`. An element of that time
-    /// has shared the key only with elements of these times. Empty if the key has begun anew since.
-    pub fn generation(&self, key: &[u8], written_ms: u64) -> Result<Range<u64>, StoreError> {
-        let expiry = self.expiry(key, written_ms)?;
-        Ok(if written_ms < expiry.gone_before_ms {
-            0..0
-        } else {
-            expiry.gone_before_ms..expiry.ends_at_ms.unwrap_or(u64::MAX)
-        })
-    }
-
     /// Whether `key` has a row that stores the expiry of its elements.
     ///
     /// # Errors
@@ -228,11 +215,6 @@ impl Keys<'_> {
             true
         })?;
         Ok(count)
-    }
-
-    /// The number of items that a list shows at this time.
-    pub fn list_length(&self, key: &[u8], wall_ms: u64) -> Result<u64, StoreError> {
-        self.count_elements(CollectionKind::List, key, &self.expiry(key, wall_ms)?)
     }
 
     /// The visible version of an element.

@@ -69,13 +69,9 @@ impl DotLog {
         })
     }
 
-    /// Whether the frontier of a push's key may have a write that the push does not include. A write
+    /// Whether the frontier of a push's key has a write that the push does not include. A write
     /// whose own push has not arrived yet is ordered after this push, and does not count.
     pub(crate) fn has_unseen_by(&self, push: &Push) -> bool {
-        // While a push waited, its writer may have got the concurrent write, and the log has dropped that.
-        if (push.context.iter()).any(|(actor, n)| n < self.floor.get(actor)) {
-            return true;
-        }
         self.rows.iter().any(|(&actor, line)| {
             let is_unseen = |n| !push.context.contains(Dot { actor, n });
             // The lookup of a key indexes all log rows of the actor, so it is skipped if the push
@@ -85,6 +81,12 @@ impl DotLog {
                     is_unseen(last.dot(actor).n) && !last.is_included() && !last.awaits_push().get()
                 })
         })
+    }
+
+    /// Whether the log has dropped a write that a push does not include. That happens when the push has
+    /// waited, and its writer has got the write meanwhile.
+    pub(crate) fn has_dropped_unseen_by(&self, push: &Push) -> bool {
+        (push.context.iter()).any(|(actor, n)| n < self.floor.get(actor))
     }
 
     /// Sets whether the push of a logged write is still expected. Returns the previous setting.
@@ -98,7 +100,7 @@ impl DotLog {
     }
 
     /// Marks each of `dots` as included in another write that is in the clock.
-    pub(crate) fn include(&mut self, dots: impl IntoIterator<Item = Dot>) {
+    pub(crate) fn include(&self, dots: impl IntoIterator<Item = Dot>) {
         (dots.into_iter().filter_map(|dot| self.row(dot))).for_each(|row| row.set_included(true));
     }
 

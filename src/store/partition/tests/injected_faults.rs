@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 120] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 122] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -108,7 +108,7 @@ impl InjectedFault {
         (Self::StampByWallClock, "N96", "R69"),
         (Self::ReviewBundles, "N97", "R69"),
         (Self::RefereeByArrival, "N98", "R70"),
-        (Self::ForgetAppliedDecisions, "N99", "R57"),
+        (Self::JudgeBesideDecision, "N99", "R57"),
         (Self::CountLosers, "N100", "R57"),
         (Self::KeepInconsistentTurns, "N101", "R71"),
         (Self::ReadPastSnapshots, "N102", "R72"),
@@ -128,10 +128,9 @@ impl InjectedFault {
         (Self::AskIsolatedOwners, "N116", "R84"),
         (Self::IgnoreCongestion, "N117", "R85"),
         (Self::ReviewWithdrawnRuns, "N118", "R86"),
-        (Self::KeepCountedItems, "N119", "R57"),
+        (Self::KeepCountedItems, "N119", "R97"),
         (Self::SkipMissingKeys, "N120", "R87"),
         (Self::MergeExpiries, "N121", "R88"),
-        (Self::RemoveLastValue, "N122", "R57"),
         (Self::BeginLifetimeAtRequest, "N123", "R89"),
         (Self::PersistWhenSwept, "N124", "R90"),
         (Self::CountAcrossExpiry, "N125", "R91"),
@@ -140,6 +139,9 @@ impl InjectedFault {
         (Self::KeepFirstReport, "N128", "R94"),
         (Self::SettleAfterWriter, "N129", "R95"),
         (Self::ForgetPages, "N130", "R96"),
+        (Self::MergeTypes, "N131", "R98"),
+        (Self::HideElements, "N132", "R97"),
+        (Self::OrderUnreviewedWrites, "N133", "R97"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

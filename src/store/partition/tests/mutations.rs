@@ -80,7 +80,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::StampByWallClock
         | InjectedFault::ReviewBundles
         | InjectedFault::RefereeByArrival
-        | InjectedFault::ForgetAppliedDecisions
+        | InjectedFault::JudgeBesideDecision
         | InjectedFault::CountLosers
         | InjectedFault::KeepInconsistentTurns
         | InjectedFault::ReadPastSnapshots
@@ -103,7 +103,9 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::KeepCountedItems
         | InjectedFault::SkipMissingKeys
         | InjectedFault::MergeExpiries
-        | InjectedFault::RemoveLastValue
+        | InjectedFault::MergeTypes
+        | InjectedFault::HideElements
+        | InjectedFault::OrderUnreviewedWrites
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry

@@ -84,7 +84,8 @@ fn a_late_push_overlaps_with_a_write_that_the_log_has_dropped() {
     let late = writer.put("k0", "second");
     referee.partition.collect(&BTreeSet::new());
     let arrival = referee.partition.note_arrival(&late);
-    assert!(matches!(arrival, crate::PushArrival::Overlapping(_)));
+    assert_eq!(arrival, crate::PushArrival::Overlapping);
+    assert_eq!(referee.partition.history().keys_unseen_by(&late), None);
 }
 
 /// The log is only in memory: after a restart all older dots are below the floor.
