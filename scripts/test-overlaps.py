@@ -5,7 +5,8 @@ For each type it takes every pair of the commands below, on a key that exists, o
 one that has just expired.
 It runs both orders through one connection, and then sends the pair to two nodes at once, many times.
 The two replies and the data on all nodes must be those of one order.
-Changes of expiry also meet each command on a key that expires already.
+Changes of expiry also meet each command on a key that expires already. Commands of different types meet on
+a missing key, and three plain writes of one collection reach three nodes at once.
 
 Next, each command runs in a slow script, and each plain write reaches some node while that script runs.
 Each command also meets the deletion of a key that is large enough for a range.
@@ -23,7 +24,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
-from itertools import combinations_with_replacement, count, permutations, product
+from itertools import combinations, combinations_with_replacement, count, permutations, product
 
 from harness.cluster import Cluster
 from harness.processes import new_folder, run_main, wait_until
@@ -87,6 +88,9 @@ COUNTED = [
 # The rows of an expired key stay for a second or more.
 EXPIRE_NOW = "; PEXPIRE K 1"
 
+# The value V of each command that is sent at once.
+VALUES = "xyz"
+
 TAGS = count()
 
 
@@ -118,29 +122,35 @@ def prepared(clients, before, number):
     return tags
 
 
-def orders(clients, before, pair):
-    """The replies and the data after each of the two orders."""
-    tags, client = prepared(clients, before, 2), clients[0]
+def orders(clients, before, group):
+    """The replies and the data after each order of some commands."""
+    turns = list(permutations(range(len(group))))
+    tags, client = prepared(clients, before, len(turns)), clients[0]
     replies = []
-    for tag, step in zip(tags, (1, -1)):
-        commands = [words(command, tag, value) for command, value in zip(pair, "xy")]
-        replies.append(comparable([client.pipeline([command])[0] for command in commands[::step]][::step]))
+    for tag, turn in zip(tags, turns):
+        answers = {at: client.pipeline([words(group[at], tag, VALUES[at])])[0] for at in turn}
+        replies.append(comparable([answers[at] for at in sorted(answers)]))
+    ends = data(client, tags)
+    if sum(command.split()[0] in PUSHES for command in group) < 2:
+        return set(zip(replies, ends))
     # The items of two pushes may stand in either order, whatever lengths the replies have.
-    combine = product if all(command.split()[0] in PUSHES for command in pair) else zip
-    return set(combine(replies, data(client, tags)))
+    return {(reply, other) for reply, end in zip(replies, ends) for other in ends if items_of(other) == items_of(end)}
 
 
-def overlaps(clients, before, pair, rounds):
-    """The replies to the pair, with the data that a node shows afterwards, for each route and round."""
-    routes = list(permutations(clients, 2)) * rounds
+def items_of(end):
+    return end[0] and sorted(end[0][0])
+
+
+def overlaps(clients, before, group, rounds):
+    """The replies to some commands, with the data that a node shows afterwards, for each route and round."""
+    routes = list(permutations(clients, len(group))) * rounds
     tags, replies = prepared(clients, before, len(routes)), []
     for tag, route in zip(tags, routes):
-        sends = list(zip(route, pair, "xy"))
-        for client, command, value in sends[:: 1 if tag // len(clients) % 2 else -1]:
+        for client, command, value in random.sample(list(zip(route, group, VALUES)), len(group)):
             client.send(*words(command, tag, value))
         replies.append(comparable([client.read() for client in route]))
     shown = zip(*(data(client, tags) for client in clients))
-    return [(reply, states[0] if len(set(states)) == 1 else states) for reply, states in zip(replies, shown)]
+    return [(reply, states[0] if len(set(states)) == 1 else str(states)) for reply, states in zip(replies, shown)]
 
 
 def beside_script(clients, others, before, pair):
@@ -162,6 +172,20 @@ def slow_pairs_of(commands):
     return product(scripts, filter(PLAIN_WRITE.fullmatch, commands))
 
 
+def triples_of(commands):
+    """A command that finds nothing to do is a read, and may see a write that a `SET` then makes fail."""
+    writes = [command for command in commands if re.match(r"DEL K$|SADD|SREM|HSET |HDEL|.PUSH |ZADD K \d", command)]
+    additions = [command for command in writes if not re.match("SREM|HDEL", command)]
+    with_value = [("SET K V", *pair) for pair in pairs_of(additions)]
+    return [*combinations_with_replacement(writes, 3), *with_value]
+
+
+def small(name):
+    """A key with only the first of its two elements."""
+    existing, commands = TYPES[name]
+    return re.sub(" (b 2|2 b|b)$", "", existing), commands
+
+
 def large(name):
     existing, commands = TYPES[name]
     return existing + "".join(FILLERS[name].replace("#", str(at)) for at in range(LARGE)), commands
@@ -181,6 +205,17 @@ def check_other_types(clients, names, run):
         right = orders(clients, before, pair)
         wrong += sum(end not in right for end in run(before, pair))
     print(f"{wrong} deletions beside a RENAME to another type fit no order")
+    return wrong
+
+
+def check_creations(clients, names, run):
+    """Checks pairs of commands that would create one key with different types."""
+    wrong = total = 0
+    for one, other in combinations(names, 2):
+        for pair in product(TYPES[one][1][:3], TYPES[other][1][:3]):
+            right, ends = orders(clients, "DEL K", pair), run("DEL K", pair)
+            wrong, total = wrong + sum(end not in right for end in ends), total + len(ends)
+    print(f"{wrong} of {total} commands of different types fit no order")
     return wrong
 
 
@@ -286,8 +321,11 @@ def main():
         wrong += check_pairs(clients, map(expiring, options.type), "changes of expiry",
                              partial(product, ["EXPIRE K 2000", "PERSIST K"]), partial(overlaps, clients, rounds=options.rounds))
         wrong += check_other_types(clients, options.type, partial(overlaps, clients, rounds=options.rounds))
+        wrong += check_creations(clients, options.type, partial(overlaps, clients, rounds=options.rounds))
+        collections = [name for name in options.type if name in FILLERS]
+        wrong += check_pairs(clients, map(small, collections), "triples", triples_of, partial(overlaps, clients, rounds=1))
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
-        wrong += check_pairs(clients, [large(name) for name in options.type if name in FILLERS],
+        wrong += check_pairs(clients, map(large, collections),
                              "deletions of large keys", partial(product, ["DEL K", "SET K V"]), partial(overlaps, clients, rounds=1))
         wrong += check_counts(clients + others, options.rounds)
         return int(wrong + check_parts(clients, options.rounds) + check_pipelines(cluster, clients, options.rounds) > 0)

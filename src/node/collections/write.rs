@@ -10,12 +10,13 @@ use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use netdb_core::clock::Dot;
-use netdb_core::object::{CollectionKind, Decimal, Score, end_row, value_row};
+use netdb_core::object::{CollectionKind, Decimal, Score, element_row, end_row, value_row};
 use netdb_replication::{
     CollectionResult, CollectionWrite, ExpiryCondition, FieldResult, OrderedResult, OrderedWrite,
     PutMode, Reply, RequestError, Side, check_elements, check_step_names,
 };
-use netdb_store::{Partition, Place, Write};
+use netdb_store::engine::long_bytes;
+use netdb_store::{InjectedFault, Partition, Place, Write};
 
 use super::claims::settled;
 use super::clear::{Planned, Writes, cleared, placed, removed};
@@ -221,14 +222,25 @@ impl CollectionState<'_> {
 
     fn remove(&self, elements: Vec<Bytes>) -> Planned<CollectionResult> {
         check_elements(elements.len())?;
-        let mut writes = Writes::new();
-        for element in elements {
-            if self.element(&element)?.is_some() {
-                writes.insert(self.row(&element)?, Write::Delete);
+        let (mut writes, mut missing) = (Writes::new(), Writes::new());
+        for (at, element) in (0..).zip(elements) {
+            let row = element_row(&self.collection, &element);
+            if self
+                .keys
+                .element_in(&self.collection, &row, &self.expiry)?
+                .is_some()
+            {
+                writes.insert(row, Write::Delete);
+            } else if long_bytes(row.len()) == 0 {
+                missing.insert(row, Write::DeleteMissing(Some(Place { at, is_new: true })));
             }
         }
         let mut altered = CollectionResult::counted(writes.len() as u64);
         altered.is_emptied = self.finish(&mut writes, altered.count)?;
+        // A concurrent write may add a missing element together with one that is removed here (R87).
+        if altered.count > 0 && !self.partition.breaks(InjectedFault::SkipMissingKeys) {
+            writes.append(&mut missing);
+        }
         Ok((writes, altered))
     }
 

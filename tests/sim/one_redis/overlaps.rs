@@ -253,6 +253,44 @@ fn a_deletion_must_leave_a_write_that_has_not_passed_the_referee() {
     );
 }
 
+/// The node of the `SREM` finds only one of the two members that the `SADD` writes.
+#[test]
+fn a_removal_must_take_the_named_members_that_were_just_added() {
+    const ALL: &str = "a_removal_takes_all_its_members";
+    notices(
+        ALL,
+        with(InjectedFault::SkipMissingKeys, quiet()),
+        |world| {
+            let [primary, node, _] = world.warm_up()?;
+            let (key, members) = (Bytes::from("pool:set"), ["member", "new"].map(Bytes::from));
+            let request = |alter| Request::Alter {
+                key: key.clone(),
+                kind: CollectionKind::Set,
+                alter,
+            };
+            let (elements, only) = (
+                members.clone().map(|of| (of, Bytes::new())).into(),
+                PutMode::All,
+            );
+            world.request(node, Add.request(key.clone()), Quorum)?;
+            world.send_request(
+                primary,
+                request(CollectionWrite::Put { elements, only }),
+                Quorum,
+            );
+            let remove = CollectionWrite::Remove {
+                elements: members.into(),
+            };
+            let (removed, _) = world.request(node, request(remove), Quorum)?;
+            let is_empty = world.read_on(node, IsMember, &key) == Some(Reply::Number(0));
+            world.demand(
+                ALL,
+                is_empty && matches!(removed, Reply::Altered(of) if of.count == 2),
+            )
+        },
+    );
+}
+
 #[test]
 fn only_the_referee_of_a_region_may_rewrite_a_value_with_concurrent_writes() {
     let profile = regions(VoterRegions::Home, 80);
