@@ -382,7 +382,7 @@ impl Draft {
             let mut is_late = self.watched_in(id).any(|(key, _)| own.has_missed(key));
             let is_backed = replica.with_referee(id, |copy, referee, _| {
                 referee.reserve_all();
-                is_late |= Self::is_late(copy, &own, now, |_| false);
+                is_late |= Self::is_late(copy, &own, now, |key| referee.has_queued(key));
                 own.is_backed_by(copy)
             });
             if is_backed != Some(true) || is_late && self.attempts < ATTEMPTS_MAX {

@@ -592,6 +592,23 @@ fn the_elements_of_one_command_must_reach_each_copy_together() {
 }
 
 #[test]
+fn a_script_runs_once_beside_a_write_of_a_key_that_it_names() {
+    let played = play("script-once", quiet(), |world| {
+        let [primary, node, _] = world.warm_up()?;
+        world.ledger.script_delay = Duration::from_millis(500);
+        world.command(node, Del)?;
+        world.command(node, Push)?;
+        world.send_to_pool(0, &[(primary, PushInScript)]);
+        world.pass(10)?;
+        world.send_to_pool(0, &[(node, Del)]);
+        world.pass(700)?;
+        assert!(!world.is_pool_client_waiting(0));
+        world.command(node, Length).map(drop)
+    });
+    played.expect("it holds");
+}
+
+#[test]
 fn a_conflict_must_wait_for_a_long_script() {
     let profiles = with(InjectedFault::SettleInSilence, quiet());
     notices(INVARIANT, profiles, |world| {
