@@ -45,9 +45,17 @@ impl Coordinator {
 
     /// An asker has withdrawn a write. Tells that asker that the write has run, if this node has the report.
     pub(crate) fn note_withdrawal(&self, call: &mut Call<'_>, asker: NodeId, forward: ForwardId) {
-        let Some(mut shard) = self.copies.known(forward.partition).map(Ordered::lock) else {
+        let (view, leases) = (self.copies.view(), self.copies.leases());
+        let Some(shard) = self.copies.known(forward.partition) else {
             return;
         };
+        // The write may come here next, and must not wait for the failed owner a second time.
+        for owner in &view.group(forward.partition).near().owners {
+            if leases.is_to_blame(call.now().mono, *owner) {
+                leases.suspect_if_silent(call, *owner);
+            }
+        }
+        let mut shard = shard.lock();
         if !self.copies.breaks(InjectedFault::ReviewWithdrawnRuns) {
             (shard.quorums.reports()).note_withdrawal(call.now().mono, asker, forward);
         }

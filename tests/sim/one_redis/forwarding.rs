@@ -579,6 +579,23 @@ fn a_reply_makes_no_read_wait_for_a_write_that_only_the_primary_has() {
     play("told-writes", sharded(), story).expect("it holds");
 }
 
+/// The second owner once began to miss the first one only when the write had waited for it again.
+#[test]
+fn a_withdrawn_write_does_not_wait_for_its_first_owner_twice() {
+    let played = play("withdrawn-once", sharded(), |world| {
+        let [owner, .., outsider] = world.warm_up_sharded()?;
+        world.strike(
+            owner,
+            Strike::CutOffExcept(outsider),
+            Duration::from_secs(5),
+        );
+        let waited = world.command(outsider, Set(2))?;
+        assert!(waited < Duration::from_millis(500), "{waited:?}");
+        Ok(())
+    });
+    played.expect("it holds");
+}
+
 #[test]
 fn a_command_must_leave_an_owner_that_has_lost_the_majority() {
     let profiles = with(InjectedFault::AskIsolatedOwners, sharded());
