@@ -55,6 +55,8 @@ pub struct Draft {
     watched: BTreeMap<PartitionId, Vec<(Bytes, Reply)>>,
     /// The partitions that the program needed, and that had no draft in time.
     missed: BTreeSet<PartitionId>,
+    /// The keys that both the program and plain writes have written, if the program must run again.
+    contested: BTreeSet<Bytes>,
     /// Why the turn cannot succeed.
     failure: Option<RequestError>,
     limits: TurnLimits,
@@ -97,6 +99,7 @@ impl Draft {
             stale_keys: BTreeSet::new(),
             watched: BTreeMap::new(),
             missed: BTreeSet::new(),
+            contested: BTreeSet::new(),
             failure: None,
             limits: TurnLimits::LEAST,
             bytes: 0,
@@ -365,6 +368,11 @@ impl Draft {
         mem::take(&mut self.missed)
     }
 
+    /// The keys that the next attempt must reserve too.
+    pub(crate) fn take_contested(&mut self) -> BTreeSet<Bytes> {
+        mem::take(&mut self.contested)
+    }
+
     /// The writes and the reply of the turn, for an entry of the log; none if the program must run again.
     /// `redraft` gives a fresh draft for the writes of a last attempt that a plain write has overtaken.
     pub(crate) fn conclude(
@@ -378,14 +386,20 @@ impl Draft {
             return Ok(None);
         }
         let mut drafts = Vec::new();
-        for (id, (mut own, _)) in mem::take(&mut self.partitions) {
+        while let Some((id, (mut own, _))) = self.partitions.pop_first() {
             let mut is_late = self.watched_in(id).any(|(key, _)| own.has_missed(key));
             let is_backed = replica.with_referee(id, |copy, referee, _| {
-                referee.reserve_all();
+                is_late |= referee.reserve_all(&own.contested_keys());
                 is_late |= Self::is_late(copy, &own, now, |key| referee.has_queued(key));
                 own.is_backed_by(copy)
             });
             if is_backed != Some(true) || is_late && self.attempts < ATTEMPTS_MAX {
+                let all = self
+                    .partitions
+                    .values()
+                    .map(|(other, _)| other)
+                    .chain([&own]);
+                self.contested = all.flat_map(|draft| draft.contested_keys()).collect();
                 return Ok(None);
             }
             if !is_late {

@@ -217,7 +217,9 @@ impl Leadership {
             context.call().push(Effect::Run { turn: id, program });
             self.turn = Some(RunningTurn {
                 id,
-                reservation: Reservation::Keys(keys.as_slice().into()),
+                reservation: Reservation::Keys(
+                    keys.iter().chain(&queued.contested).cloned().collect(),
+                ),
                 queued,
                 began: context.awake,
                 earned: Duration::ZERO,

@@ -17,6 +17,7 @@ mod turns;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use bytes::Bytes;
 use netdb_core::clock::{ActorId, Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
@@ -80,13 +81,14 @@ struct QueuedProposal {
     /// in time for them.
     attempts: u32,
     missed: BTreeSet<PartitionId>,
+    /// The keys that those turns have written beside plain writes. The next turn reserves them too.
+    contested: BTreeSet<Bytes>,
 }
 
 /// The script or transaction that runs.
 struct RunningTurn {
     id: u64,
     queued: QueuedProposal,
-    /// The keys that the request names.
     reservation: Reservation,
     began: Instant,
     /// The extra time that the turn gets for its writes.
@@ -394,6 +396,7 @@ impl Leadership {
                 arrived: context.now.mono,
                 attempts: 0,
                 missed: BTreeSet::new(),
+                contested: BTreeSet::new(),
             }));
     }
 

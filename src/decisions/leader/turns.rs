@@ -117,6 +117,7 @@ impl Leadership {
             Ok(None) if queued.attempts < 2 * ATTEMPTS_MAX => {
                 queued.attempts += u32::from(draft.is_attempt());
                 queued.missed.append(&mut draft.take_missed());
+                queued.contested.append(&mut draft.take_contested());
                 self.queue.push_front(queued);
             }
             Ok(None) => {

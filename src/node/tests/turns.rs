@@ -517,9 +517,23 @@ fn set_field(key: &'static str, field: &'static str) -> Request {
     }
 }
 
+impl Nodes {
+    /// Whether the next turn takes effect, which adds a field while a node makes a plain write.
+    fn adds_field_beside(&mut self, writer: usize, write: Request) -> bool {
+        let mut draft = self.drafted();
+        let added = set_field("hash", "new");
+        (self.node(0).decisions()).submit_draft(self.now(), &mut draft, added);
+        self.submit(writer, write, Consistency::default());
+        self.deliver();
+        let has_ended = self.end(draft);
+        self.deliver();
+        has_ended
+    }
+}
+
 /// The field that a turn adds may depend on the deleted ones.
 #[test]
-fn a_turn_runs_again_after_a_deletion_of_a_key_to_which_it_adds() {
+fn a_lone_turn_runs_again_after_a_deletion_of_a_key_to_which_it_adds() {
     let (key, context, only_if) = (Bytes::from("hash"), None, ExpiryCondition::Any);
     let change = Change::End { at_ms: 1, only_if };
     let expiry = Request::Update {
@@ -527,42 +541,40 @@ fn a_turn_runs_again_after_a_deletion_of_a_key_to_which_it_adds() {
         change,
     };
     let deletions = [Request::Delete { key, context }, put("hash", "1"), expiry];
-    for (size, deleter) in [(1, 0), (3, 0), (3, 2)] {
-        for deletion in &deletions {
-            let mut nodes = if size == 1 {
-                Nodes::starting(1)
-            } else {
-                Nodes::new()
-            };
-            nodes.submit(0, set_field("hash", "old"), Consistency::default());
-            nodes.pass(1);
-            let mut ends_beside = |write: Request| {
-                nodes.ask_for_turn();
-                let mut draft = nodes.drafted();
-                let (node, added) = (nodes.node(0), set_field("hash", "new"));
-                (node.decisions()).submit_draft(nodes.now(), &mut draft, added);
-                nodes.submit(deleter, write, Consistency::default());
-                nodes.deliver();
-                let has_ended = nodes.end(draft);
-                nodes.deliver();
-                has_ended
-            };
-            assert!(ends_beside(set_field("hash", "other")));
-            assert!(!ends_beside(deletion.clone()), "{deletion:?} on {deleter}");
-        }
+    for deletion in deletions {
+        let mut nodes = Nodes::starting(1);
+        nodes.submit(0, set_field("hash", "old"), Consistency::default());
+        nodes.pass(1);
+        nodes.ask_for_turn();
+        assert!(nodes.adds_field_beside(0, set_field("hash", "other")));
+        nodes.ask_for_turn();
+        assert!(
+            !nodes.adds_field_beside(0, deletion.clone()),
+            "{deletion:?}"
+        );
+    }
+}
+
+#[test]
+fn a_turn_runs_again_only_once_for_a_key_that_it_has_not_named() {
+    for writer in [0, 2] {
+        let mut nodes = Nodes::new();
+        nodes.ask_for_turn();
+        assert!(!nodes.adds_field_beside(writer, set_field("hash", "other")));
+        assert!(nodes.adds_field_beside(writer, set_field("hash", "third")));
     }
 }
 
 /// A `RENAME` would lose the new expiry, but a turn that leaves the key can count as the earlier write.
 #[test]
-fn a_new_expiry_repeats_only_a_turn_that_removes_the_key() {
+fn a_new_expiry_repeats_only_a_lone_turn_that_removes_the_key() {
     let (key, only_if) = (Bytes::from("hash"), ExpiryCondition::Any);
     let deletion = Request::Delete {
         key: key.clone(),
         context: None,
     };
     for (write, is_kept) in [(set_field("hash", "new"), true), (deletion, false)] {
-        let mut nodes = Nodes::new();
+        let mut nodes = Nodes::starting(1);
         nodes.submit(0, set_field("hash", "old"), Consistency::default());
         nodes.pass(1);
         nodes.ask_for_turn();
@@ -570,7 +582,7 @@ fn a_new_expiry_repeats_only_a_turn_that_removes_the_key() {
         (nodes.node(0).decisions()).submit_draft(nodes.now(), &mut draft, write);
         let (key, at_ms) = (key.clone(), nodes.now().wall_ms + 60_000);
         let change = Change::End { at_ms, only_if };
-        nodes.submit(2, Request::Update { key, change }, Consistency::default());
+        nodes.submit(0, Request::Update { key, change }, Consistency::default());
         nodes.deliver();
         assert_eq!(nodes.end(draft), is_kept);
     }

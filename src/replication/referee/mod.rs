@@ -15,7 +15,7 @@ mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::ops::{Range, RangeInclusive};
 use std::sync::{Arc, Weak};
@@ -36,7 +36,7 @@ use crate::view::View;
 /// The keys that a running decision may write. Plain writes of these keys are ordered after that decision.
 #[derive(Clone)]
 pub enum Reservation {
-    /// The keys that a script or transaction names.
+    /// The keys that a script or transaction names, or that an earlier attempt of it has written.
     Keys(Arc<[Bytes]>),
     /// All keys of the partition.
     All,
@@ -238,11 +238,13 @@ impl Referee {
         }
     }
 
-    /// Extends a reservation to all keys, because a script may have used keys that it has not named.
-    pub fn reserve_all(&mut self) {
-        if let Some(reservation) = &mut self.reservation {
-            *reservation = Reservation::All;
-        }
+    /// Extends a reservation to all keys, because a script may have used keys that it has not named. Returns
+    /// whether the reservation has lacked one of the `contested` keys, whose writes then come before the script.
+    pub fn reserve_all(&mut self, contested: &BTreeSet<Bytes>) -> bool {
+        let has_lacked =
+            self.reservation.is_some() && !contested.iter().all(|key| self.is_reserved(key));
+        self.reservation = self.reservation.take().and(Some(Reservation::All));
+        has_lacked
     }
 
     /// The losers of `conflicts` are gone in a copy that has the decided write with this dot.

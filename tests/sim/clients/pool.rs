@@ -230,7 +230,7 @@ impl Command {
     }
 
     /// A node's reply in the form of [`in_redis`](Self::in_redis); none after a failure.
-    fn read(self, reply: &Reply) -> Option<Option<i64>> {
+    pub fn read(self, reply: &Reply) -> Option<Option<i64>> {
         let number = |text: &[u8]| String::from_utf8_lossy(text).parse().expect("a number");
         Some(match (self, reply) {
             (_, Reply::Failed(RequestError::WrongType)) => Some(WRONG_TYPE),

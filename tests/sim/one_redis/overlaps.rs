@@ -1,5 +1,6 @@
 //! Stories of commands that overlap, which must end as one of their orders.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -604,6 +605,29 @@ fn a_script_runs_once_beside_a_write_of_a_key_that_it_names() {
         world.pass(700)?;
         assert!(!world.is_pool_client_waiting(0));
         world.command(node, Length).map(drop)
+    });
+    played.expect("it holds");
+}
+
+/// Plain pushes keep coming while the script runs.
+#[test]
+fn a_script_that_pushes_to_a_list_without_naming_it_is_counted() {
+    let played = play("unnamed-list", quiet(), |world| {
+        let [primary, node, _] = world.warm_up()?;
+        world.ledger.script_delay = Duration::from_millis(100);
+        let (keys, program) = (Vec::new(), Bytes::from("pool:unnamed"));
+        let push = Push.request(program.clone());
+        let mut ids = vec![world.send_request(primary, Request::Run { keys, program }, Quorum)];
+        for _ in 0..50 {
+            world.pass(30)?;
+            ids.push(world.send_request(node, push.clone(), Quorum));
+        }
+        let mut lengths = BTreeSet::new();
+        for id in ids {
+            lengths.extend(Push.read(&world.await_reply(id)?).flatten());
+        }
+        assert_eq!(lengths, (1..=51).collect());
+        Ok(())
     });
     played.expect("it holds");
 }

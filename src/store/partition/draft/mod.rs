@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, Dot};
-use netdb_core::object::{borrowed_value_row, end_row, shared_key_of};
+use netdb_core::object::{borrowed_value_row, end_row, key_of, shared_key_of};
 
 use crate::engine::Overlay;
 use crate::exchange::Push;
@@ -113,6 +113,15 @@ impl PartitionDraft {
     pub fn missed_keys(&self) -> impl Iterator<Item = Bytes> {
         let rows = self.snapshot.changed_below().into_iter();
         rows.map(|row| shared_key_of(&row))
+    }
+
+    /// The keys that both this draft and a plain write in the original have written.
+    pub fn contested_keys(&self) -> BTreeSet<Bytes> {
+        let missed = BTreeSet::from_iter(self.missed_keys());
+        let written = self.writes.iter().take_while(|_| !missed.is_empty());
+        written
+            .filter_map(|(row, ..)| missed.get(&*key_of(row)).cloned())
+            .collect()
     }
 
     /// The time at which the draft, which is frozen at `wall_ms`, treats `key`. The result is later than
