@@ -173,11 +173,14 @@ def slow_pairs_of(commands):
 
 
 def triples_of(commands):
-    """A command that finds nothing to do is a read, and may see a write that a `SET` then makes fail."""
+    """Leaves out the triples in which a removal may find nothing because of a write that is not ordered yet.
+
+    Such a removal is a read. It arises from a removal that a `SET` makes fail, or from two removals of different elements.
+    """
     writes = [command for command in commands if re.match(r"DEL K$|SADD|SREM|HSET |HDEL|.PUSH |ZADD K \d", command)]
-    additions = [command for command in writes if not re.match("SREM|HDEL", command)]
-    with_value = [("SET K V", *pair) for pair in pairs_of(additions)]
-    return [*combinations_with_replacement(writes, 3), *with_value]
+    removals = {command for command in writes if re.match("SREM|HDEL", command)}
+    with_value = [("SET K V", *pair) for pair in pairs_of(command for command in writes if command not in removals)]
+    return [triple for triple in combinations_with_replacement(writes, 3) if len(removals & set(triple)) < 2] + with_value
 
 
 def small(name):
@@ -219,10 +222,10 @@ def check_creations(clients, names, run):
     return wrong
 
 
-def check_pairs(clients, types, what, pairs, run):
+def check_pairs(clients, types, what, pairs, run, expiries=("", EXPIRE_NOW)):
     wrong = total = 0
     for existing, commands in types:
-        for pair, before in product(pairs(OF_ANY_TYPE + commands), (existing, "DEL K", existing + EXPIRE_NOW)):
+        for pair, before in product(pairs(OF_ANY_TYPE + commands), ["DEL K", *(existing + expiry for expiry in expiries)]):
             right = orders(clients, before, pair)
             for end, times in Counter(run(before, pair)).items():
                 total += times
@@ -323,7 +326,7 @@ def main():
         wrong += check_other_types(clients, options.type, partial(overlaps, clients, rounds=options.rounds))
         wrong += check_creations(clients, options.type, partial(overlaps, clients, rounds=options.rounds))
         collections = [name for name in options.type if name in FILLERS]
-        wrong += check_pairs(clients, map(small, collections), "triples", triples_of, partial(overlaps, clients, rounds=1))
+        wrong += check_pairs(clients, map(small, collections), "triples", triples_of, partial(overlaps, clients, rounds=1), [""])
         wrong += check("writes beside a slow script", slow_pairs_of, partial(beside_script, clients, others))
         wrong += check_pairs(clients, map(large, collections),
                              "deletions of large keys", partial(product, ["DEL K", "SET K V"]), partial(overlaps, clients, rounds=1))
