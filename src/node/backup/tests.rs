@@ -190,8 +190,8 @@ proptest! {
         let (mut bytes, ends) = some_file();
         let at = at.index(bytes.len());
         bytes[at] ^= 1 << bit;
-        // No checksum covers the number of the format. Under an earlier one the file means the same.
-        if at == frame::MAGIC.len() && matches!(bytes[at], 2 | 4) {
+        // No checksum covers the number of the format. Under some others the file means the same.
+        if at == frame::MAGIC.len() && matches!(bytes[at], 2 | 4 | 14) {
             prop_assert_eq!(read(&bytes, 7).unwrap(), read(&some_file().0, 7).unwrap());
             return Ok(());
         }
