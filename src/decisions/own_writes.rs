@@ -158,16 +158,11 @@ impl Prerequisites {
             sources.retain(|id| id != asker && !view.placement.are_apart(*id, *asker));
             sources.extend(view.reachable.get(asker));
             waits.retain_mut(|Prerequisite { wait, .. }| {
-                // A clock shows a range only after its removal, which may take seconds. Meanwhile a near
-                // node's pushes are applied as they come.
-                let is_exempt = |id| {
-                    !view.is_far(*asker)
-                        && !context.is_guest(context.me)
-                        && context
-                            .replica
-                            .copy_is(id, |copy| copy.rows().is_removing())
-                };
-                let is_over = wait.is_over(&|id, dots| context.lacks(id, dots) && !is_exempt(id));
+                // The later requests of a near node stay behind its own deletion of a range.
+                let is_near = !view.is_far(*asker) && !context.is_guest(context.me);
+                let is_over = wait.is_over(&|id, dots| {
+                    context.lacks(id, dots) && !(is_near && context.replica.has_received(id, dots))
+                });
                 context.fetch_late(wait, FETCH_AFTER, &sources);
                 has_ended |= is_over;
                 !is_over

@@ -122,6 +122,11 @@ pub trait Replica: Send + Sync {
         false
     }
 
+    /// Whether these writes are in the copy of a partition, or only wait until it has removed a large key.
+    fn has_received(&self, _id: PartitionId, _dots: &DotSet) -> bool {
+        false
+    }
+
     /// The partitions that have had plain writes since the last call.
     fn take_written(&self) -> Vec<PartitionId> {
         Vec::new()

@@ -318,7 +318,8 @@ impl IncomingRows {
             && is_reviewed
             && !self.copies.breaks(InjectedFault::RefereeByArrival)
         {
-            (shard.causal_buffer).hold_early(call.now().mono, &view, copy, &mut batch);
+            let clock = shard.removals.received(copy);
+            (shard.causal_buffer).hold_early(call.now().mono, &view, &clock, &mut batch);
         }
         self.take_batch(shard, call, &mut batch);
         // The caller uses the memory again.
@@ -366,7 +367,9 @@ impl IncomingRows {
             if has_repeats {
                 (shard.repeats).delete_first_runs(call, &view, copy, Some(&rows));
             }
-            released = shard.causal_buffer.take_ready(&view, copy);
+            released = shard
+                .causal_buffer
+                .take_ready(&view, id, &shard.removals.received(copy));
             next = released.as_mut();
         }
         self.copies.note_arrived(call, shard, id);

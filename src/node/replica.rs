@@ -193,6 +193,11 @@ impl Replica for LocalReplica {
             .is_some_and(|copy| shard.removals.shows_deleted(view, copy, request))
     }
 
+    fn has_received(&self, id: PartitionId, dots: &DotSet) -> bool {
+        let shard = self.copies.shard_of(id).lock();
+        (shard.partition(id)).is_some_and(|copy| shard.removals.received(copy).covers(dots))
+    }
+
     fn take_written(&self) -> Vec<PartitionId> {
         self.copies
             .changes()

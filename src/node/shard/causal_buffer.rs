@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use netdb_core::clock::ActorId;
+use netdb_core::clock::{ActorId, Clock};
 use netdb_core::machine::Instant;
 use netdb_core::object::Name;
+use netdb_core::placement::PartitionId;
 use netdb_replication::{Review, View};
-use netdb_store::Partition;
 use netdb_store::exchange::Push;
 
 use super::push_batch::{PushBatch, ReceivedPush};
@@ -36,21 +36,19 @@ impl CausalBuffer {
         &mut self,
         now: Instant,
         view: &View,
-        copy: &Partition,
+        clock: &Clock,
         batch: &mut PushBatch,
     ) {
         // Pushes that are sent again may come behind newer ones.
         batch.pushes.sort_by_key(|one| one.push.dot);
-        let ready = count_ready(view, copy, &batch.pushes);
+        let ready = count_ready(view, clock, &batch.pushes);
         // The other parts of a bundle are being applied now, and a reader must see all parts or none.
         let cannot_wait = |one: &ReceivedPush| {
             let versions = &one.push.versions;
             versions.value_bytes() > VALUE_BYTES_MAX
                 || versions.iter().any(|(_, of)| of.hlc.is_of_bundle())
         };
-        // A range that is being removed is not in the clock yet, so every later push would look early.
         if ready < batch.pushes.len()
-            && !copy.rows().is_removing()
             && self.0.len() < WAITING_MAX
             && !batch.pushes.iter().any(cannot_wait)
         {
@@ -59,12 +57,16 @@ impl CausalBuffer {
         }
     }
 
-    /// Takes waiting pushes whose predecessors the copy has now.
-    pub(crate) fn take_ready(&mut self, view: &View, copy: &Partition) -> Option<PushBatch> {
-        let mut of_copy =
-            (self.0.iter_mut().enumerate()).filter(|(_, of)| of.1.partition == copy.id());
+    /// Takes waiting pushes whose predecessors are in the clock of their copy now.
+    pub(crate) fn take_ready(
+        &mut self,
+        view: &View,
+        id: PartitionId,
+        clock: &Clock,
+    ) -> Option<PushBatch> {
+        let mut of_copy = (self.0.iter_mut().enumerate()).filter(|(_, of)| of.1.partition == id);
         let (at, ready, batch) = of_copy.find_map(|(at, (_, batch))| {
-            let ready = count_ready(view, copy, &batch.pushes);
+            let ready = count_ready(view, clock, &batch.pushes);
             (ready > 0).then_some((at, ready, batch))
         })?;
         if ready == batch.pushes.len() {
@@ -85,8 +87,8 @@ impl CausalBuffer {
 }
 
 /// How many of a peer's pushes, from the first one on, follow only writes that the copy has.
-fn count_ready(view: &View, copy: &Partition, pushes: &[ReceivedPush]) -> usize {
-    let lacks = |actor: ActorId, n| copy.clock().base(actor) < n && view.gets_pushes_of(actor.node);
+fn count_ready(view: &View, clock: &Clock, pushes: &[ReceivedPush]) -> usize {
+    let lacks = |actor: ActorId, n| clock.base(actor) < n && view.gets_pushes_of(actor.node);
     let has_others = |push: &Push| {
         !(push.context.iter()).any(|(actor, n)| actor != push.dot.actor && lacks(actor, n))
     };

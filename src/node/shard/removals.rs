@@ -3,11 +3,12 @@
 //! The client gets its reply when the rows are gone or hidden, here and at a quorum of replicas. Until then,
 //! lists of keys and counts of elements still include them.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::{Dot, NodeId};
+use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::invariant;
 use netdb_core::machine::Instant;
 use netdb_core::object::{Name, behind_elements};
@@ -204,6 +205,23 @@ impl RangeRemovals {
             early.drain(..early.len().saturating_sub(EARLY_MAX - 1));
             early.push(range);
         }
+    }
+
+    /// The clock of a copy, with the deletions that only wait for the end of an earlier removal. That may take
+    /// seconds, and the later writes of their nodes must not wait for it.
+    pub(crate) fn received<'a>(&self, copy: &'a Partition) -> Cow<'a, Clock> {
+        let mut clock = Cow::Borrowed(copy.clock());
+        let waiting = self
+            .early
+            .get(&copy.id())
+            .filter(|_| copy.rows().is_removing());
+        for range in waiting.into_iter().flatten() {
+            let pushes = range.pushes.iter().map(|one| one.push.dot);
+            for dot in pushes.chain([range.deletion.dot]) {
+                clock.to_mut().add(dot);
+            }
+        }
+        clock
     }
 
     /// The partitions in which range deletions wait.

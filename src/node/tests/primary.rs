@@ -11,7 +11,7 @@ use netdb_core::placement::{PartitionId, SYSTEM, SYSTEM_KEY};
 use netdb_replication::{
     Call, ConsistencyLevel, FirstRun, Input, PeerMessage, PrimaryMessage, Review,
 };
-use netdb_store::engine::{Engine, Memory};
+use netdb_store::engine::{Engine, Memory, Simulated};
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
@@ -43,9 +43,18 @@ impl Nodes {
     }
 
     fn opened(count: u64, replicas: u8, has_leases: bool) -> Self {
+        Self::on(Memory::new, count, replicas, has_leases)
+    }
+
+    fn on<E: Engine + 'static>(
+        engine: fn() -> E,
+        count: u64,
+        replicas: u8,
+        has_leases: bool,
+    ) -> Self {
         let ids: Vec<NodeId> = (1..=count).map(NodeId).collect();
         let open = |id: &NodeId| {
-            let engine = remembering(Memory::new(), &ids);
+            let engine = remembering(engine(), &ids);
             let rng = SmallRng::seed_from_u64(id.0);
             let params = NodeParams {
                 replicas,
@@ -716,6 +725,54 @@ fn a_request_waits_for_an_owner_that_is_only_busy() {
     nodes.queue.extend(late);
     nodes.pass(1);
     assert_eq!(nodes.replies, [(0, Reply::Value(None))]);
+}
+
+/// The primary once waited for no earlier write while it removed the rows of a large key.
+#[test]
+fn a_decision_waits_for_the_pushes_of_its_node_but_not_for_a_second_large_deletion() {
+    // With the engine in memory, all decisions of a partition wait for a removal.
+    let mut nodes = Nodes::on(Simulated::new, 3, u8::MAX, false).deciding();
+    nodes.pass_a_round();
+    let keys = ["one", "two"].map(Bytes::from);
+    for key in keys.clone() {
+        let alter = CollectionWrite::Ordered(OrderedWrite::Push {
+            side: Side::Last,
+            items: vec!["job".into(); 600],
+            if_exists: false,
+        });
+        let kind = CollectionKind::List;
+        nodes.submit(1, Request::Alter { key, kind, alter }, ALONE);
+    }
+    nodes.pass(1);
+    // Only ticks remove rows, so the second range has to wait on the primary.
+    for key in keys {
+        nodes.submit(1, Request::Delete { key, context: None }, ALONE);
+        nodes.deliver();
+        while nodes
+            .node(1)
+            .copies()
+            .copy_is(ONE, |copy| copy.rows().is_removing())
+        {
+            nodes.elapsed += Duration::from_millis(1);
+            nodes.call(1, |node, now, effects| node.handle_timeout(now, effects));
+        }
+    }
+    nodes.store(1, "key");
+    let pushes = nodes.intercept(|message| matches!(message, PeerMessage::Push { .. }));
+    nodes.replies.clear();
+    nodes.change(1, Change::Append { tail: "!".into() });
+    nodes.deliver();
+    assert_eq!(nodes.replies, []);
+    pushes.into_iter().for_each(|push| nodes.deliver_one(push));
+    nodes.step(0);
+    nodes.deliver();
+    assert!(
+        nodes
+            .node(0)
+            .copies()
+            .copy_is(ONE, |copy| copy.rows().is_removing())
+    );
+    assert_eq!(nodes.get(0), Some("key!".into()));
 }
 
 #[test]
