@@ -16,7 +16,7 @@ use netdb_replication::{
 use netdb_store::exchange::{Delta, Push};
 use netdb_store::{Applied, InjectedFault, Partition};
 
-use crate::anti_entropy::{AntiEntropy, EarlyDeltas};
+use crate::anti_entropy::{AntiEntropy, EarlyFetches};
 use crate::copies::Copies;
 use crate::refereeing::Refereeing;
 use crate::shard::Shard;
@@ -29,7 +29,7 @@ pub(crate) struct IncomingRows {
     copies: Arc<Copies>,
     anti_entropy: Arc<AntiEntropy>,
     inbox: Arc<Inbox>,
-    early_deltas: Ordered<EarlyDeltas>,
+    early_fetches: Ordered<EarlyFetches>,
 }
 
 impl IncomingRows {
@@ -42,7 +42,7 @@ impl IncomingRows {
             copies,
             anti_entropy,
             inbox,
-            early_deltas: Ordered::new(Rank::Node, EarlyDeltas::default()),
+            early_fetches: Ordered::new(Rank::Node, EarlyFetches::default()),
         }
     }
 
@@ -106,7 +106,7 @@ impl IncomingRows {
             && self.copies.serves(id)
             && !self.copies.breaks(InjectedFault::OvertakePushes);
         let due = if is_early {
-            self.early_deltas.lock().hold(from, delta, pushes)
+            self.early_fetches.lock().hold(from, delta, pushes)
         } else {
             Some(delta)
         };
@@ -116,9 +116,9 @@ impl IncomingRows {
     }
 
     /// Takes the deltas whose wait for pushes is over. Returns whether there were any.
-    pub(crate) fn take_early_deltas(&self, call: &mut Call<'_>) -> bool {
+    pub(crate) fn take_early_fetches(&self, call: &mut Call<'_>) -> bool {
         let lacks = &|id, dots: &_| self.copies.lacks(id, dots);
-        let due = self.early_deltas.lock().take_due(call.now().mono, lacks);
+        let due = self.early_fetches.lock().take_due(call.now().mono, lacks);
         let has_any = !due.is_empty();
         for (from, delta) in due {
             self.receive_rows(call, from, EarlyRows::Delta(delta));
@@ -127,7 +127,7 @@ impl IncomingRows {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.early_deltas.lock().deadline()
+        self.early_fetches.lock().deadline()
     }
 
     /// Merges rows, or leaves them to the group if they are ahead of its log.

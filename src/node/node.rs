@@ -309,7 +309,7 @@ impl Node {
     ) {
         let call = &mut Call::new(now, effects);
         self.receive_each(call, from, messages, false);
-        self.incoming.take_early_deltas(call);
+        self.incoming.take_early_fetches(call);
         self.incoming.flush_pushes(call);
         // A peer that writes fast may evict before the next timeout, so the reads here are reported
         // now if they are many.
@@ -565,7 +565,7 @@ impl Node {
     pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
         let call = &mut Call::new(now, effects);
         self.incoming.take_late_pushes(call);
-        if self.incoming.take_early_deltas(call) {
+        if self.incoming.take_early_fetches(call) {
             self.end_waits(call);
             self.decisions.inbox().note_writes(call);
         }

@@ -3,7 +3,7 @@
 
 mod compare;
 mod dead_actors;
-mod early_deltas;
+mod early_fetches;
 mod install;
 mod pull;
 mod watermarks;
@@ -34,7 +34,7 @@ use crate::copies::stats::DataStats;
 use crate::shard::lost_writes::Losses;
 use crate::shard::sync::digest_of;
 
-pub(crate) use early_deltas::EarlyDeltas;
+pub(crate) use early_fetches::EarlyFetches;
 pub use watermarks::RegionLag;
 
 /// What anti-entropy has found, for the parts of the node that are built on it.

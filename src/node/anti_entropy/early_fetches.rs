@@ -27,12 +27,12 @@ const BYTES_MAX: u64 = 256 * 1024;
 
 /// The waiting deltas with their senders: at most one for each running pull.
 #[derive(Default)]
-pub(crate) struct EarlyDeltas {
+pub(crate) struct EarlyFetches {
     waiting: BTreeMap<PartitionId, (NodeId, Delta, WriteWait)>,
     paused_until: Instant,
 }
 
-impl EarlyDeltas {
+impl EarlyFetches {
     /// Keeps a delta until the `pushes` have come. Returns the delta if it cannot wait.
     pub(crate) fn hold(&mut self, from: NodeId, delta: Delta, pushes: WriteWait) -> Option<Delta> {
         if pushes.since() < self.paused_until
