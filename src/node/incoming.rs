@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use netdb_core::clock::{Dot, DotSet, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::consistency::Durability;
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
@@ -13,7 +13,7 @@ use netdb_replication::{
     Call, Correction, EarlyRows, Effect, Ordered, Overlap, PeerMessage, Rank, Review, UNAWAITED,
     WaitingWriter, WriteWait,
 };
-use netdb_store::exchange::{Delta, Push};
+use netdb_store::exchange::Push;
 use netdb_store::{Applied, InjectedFault, Partition};
 
 use crate::anti_entropy::{AntiEntropy, EarlyFetches};
@@ -93,35 +93,34 @@ impl IncomingRows {
         }
     }
 
-    /// Takes a delta, unless some of its writes may still come as pushes (R74).
-    pub(crate) fn receive_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
-        let (id, view) = (delta.partition, self.copies.view());
-        let runs = delta.covers.iter().flat_map(|cover| cover.dots.runs());
-        let pushed = runs
-            .filter(|(actor, ..)| view.gets_pushes_of(actor.node))
-            .map(|(actor, _, n)| (id, DotSet::up_to(Dot { actor, n })));
+    /// Takes a delta or the end of a full sync, unless some of its writes may still come as pushes (R74).
+    pub(crate) fn receive_fetched(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+        let (id, view) = (rows.partition(), self.copies.view());
+        let pushed = (rows.last_dots().into_iter())
+            .filter(|last| view.gets_pushes_of(last.actor.node))
+            .map(|last| (id, DotSet::up_to(last)));
         let mut pushes = WriteWait::new(call.now().mono, pushed);
         let is_early = !pushes.is_over(&|id, dots| self.copies.lacks(id, dots))
             && id != SYSTEM
             && self.copies.serves(id)
             && !self.copies.breaks(InjectedFault::OvertakePushes);
         let due = if is_early {
-            self.early_fetches.lock().hold(from, delta, pushes)
+            self.early_fetches.lock().hold(from, rows, pushes)
         } else {
-            Some(delta)
+            Some(rows)
         };
-        if let Some(delta) = due {
-            self.receive_rows(call, from, EarlyRows::Delta(delta));
+        if let Some(rows) = due {
+            self.receive_rows(call, from, rows);
         }
     }
 
-    /// Takes the deltas whose wait for pushes is over. Returns whether there were any.
+    /// Takes the fetched rows whose wait for pushes is over. Returns whether there were any.
     pub(crate) fn take_early_fetches(&self, call: &mut Call<'_>) -> bool {
         let lacks = &|id, dots: &_| self.copies.lacks(id, dots);
         let due = self.early_fetches.lock().take_due(call.now().mono, lacks);
         let has_any = !due.is_empty();
-        for (from, delta) in due {
-            self.receive_rows(call, from, EarlyRows::Delta(delta));
+        for (from, rows) in due {
+            self.receive_rows(call, from, rows);
         }
         has_any
     }
@@ -131,7 +130,7 @@ impl IncomingRows {
     }
 
     /// Merges rows, or leaves them to the group if they are ahead of its log.
-    pub(crate) fn receive_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
+    fn receive_rows(&self, call: &mut Call<'_>, from: NodeId, rows: EarlyRows) {
         if self.is_ahead_of_log(&rows) {
             self.inbox
                 .post(call, GroupInput::Early(from, Box::new(rows)));

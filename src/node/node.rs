@@ -511,8 +511,12 @@ impl Node {
             }
 
             // The pulls of both nodes.
-            PeerMessage::Delta(delta) => incoming.receive_delta(call, from, delta),
-            PeerMessage::FullEnd(end) => incoming.receive_rows(call, from, EarlyRows::FullEnd(end)),
+            PeerMessage::Delta(delta) => {
+                incoming.receive_fetched(call, from, EarlyRows::Delta(delta))
+            }
+            PeerMessage::FullEnd(end) => {
+                incoming.receive_fetched(call, from, EarlyRows::FullEnd(end))
+            }
             PeerMessage::Digest { .. }
             | PeerMessage::FullRequest(_)
             | PeerMessage::FullNext(_)

@@ -1,6 +1,6 @@
 //! Rows from a peer that may contain a part of a decision, before the log has brought all of it.
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{Dot, NodeId};
 use netdb_core::consistency::Durability;
 use netdb_core::placement::PartitionId;
 use netdb_store::Partition;
@@ -26,29 +26,33 @@ impl EarlyRows {
         }
     }
 
+    /// The last dot of each run of writes that the rows bring. A push brings only its live versions: a dot
+    /// that is only in its context was replaced by that push, and no reader sees it.
+    pub fn last_dots(&self) -> Vec<Dot> {
+        match self {
+            Self::Delta(delta) => {
+                let runs = delta.covers.iter().flat_map(|cover| cover.dots.runs());
+                runs.map(|(actor, _, n)| Dot { actor, n }).collect()
+            }
+            Self::FullEnd(end) => {
+                let entries = end.clock.entries();
+                entries
+                    .map(|(actor, of)| Dot { actor, n: of.top() })
+                    .collect()
+            }
+            Self::Push(_, push, _) => push.versions.dots().collect(),
+        }
+    }
+
     /// Whether the rows contain writes of a Raft group that `copy` lacks. `is_group` says whether
     /// an actor's node is the name of such a group.
     pub fn bring_writes_of(&self, is_group: impl Fn(NodeId) -> bool, copy: &Partition) -> bool {
-        let clock = copy.clock();
-        match self {
-            Self::Delta(delta) => {
-                let mut runs = delta.covers.iter().flat_map(|cover| cover.dots.runs());
-                runs.any(|(actor, _, last)| is_group(actor.node) && last > clock.base(actor))
-            }
+        let lacks = |dot: Dot| match self {
+            Self::Delta(_) => dot.n > copy.clock().base(dot.actor),
             // An incomplete copy serves no reads, and the log may be waiting for this full sync.
-            Self::FullEnd(end) => {
-                copy.rows().is_whole()
-                    && end
-                        .clock
-                        .entries()
-                        .any(|(actor, of)| is_group(actor.node) && of.top() > clock.base(actor))
-            }
-            // Only live versions count: a dot that is only in the context was replaced by this
-            // write, and no reader sees it.
-            Self::Push(_, push, _) => push
-                .versions
-                .dots()
-                .any(|dot| is_group(dot.actor.node) && !clock.contains(dot)),
-        }
+            Self::FullEnd(_) => copy.rows().is_whole() && dot.n > copy.clock().base(dot.actor),
+            Self::Push(..) => !copy.clock().contains(dot),
+        };
+        (self.last_dots().into_iter()).any(|dot| is_group(dot.actor.node) && lacks(dot))
     }
 }

@@ -693,22 +693,43 @@ fn a_deletion_waits_until_no_owner_shows_the_value_that_lost_to_it() {
     played.expect("it holds");
 }
 
+/// The referee fetches the writes of a node while their pushes are on their way.
+fn fetch_beside_pushes(world: &mut World) -> Played {
+    let [referee, one, other] = world.warm_up()?;
+    world.command(one, Del)?;
+    world.net.late_pushes_to = Some((referee, Duration::from_millis(20)));
+    for _ in 0..40 {
+        world.send_to_pool(0, &[(one, Push), (one, Push), (one, Push), (other, Push)]);
+        world.pass(5)?;
+        world.fetch(referee, one);
+        world.pass(125)?;
+        world.command(one, Length)?;
+    }
+    Ok(())
+}
+
 #[test]
 fn a_delta_must_wait_for_the_pushes_of_its_writes() {
-    let profiles = with(InjectedFault::OvertakePushes, quiet());
-    notices(INVARIANT, profiles, |world| {
-        let [referee, one, other] = world.warm_up()?;
-        world.command(one, Del)?;
-        world.net.late_pushes_to = Some((referee, Duration::from_millis(20)));
-        for _ in 0..40 {
-            world.send_to_pool(0, &[(one, Push), (other, Push)]);
-            world.pass(5)?;
-            world.fetch(referee, one);
-            world.pass(125)?;
-            world.command(one, Length)?;
-        }
-        Ok(())
-    });
+    notices(
+        INVARIANT,
+        with(InjectedFault::OvertakePushes, quiet()),
+        fetch_beside_pushes,
+    );
+}
+
+#[test]
+fn a_full_sync_must_wait_for_the_pushes_of_its_writes() {
+    let mut profile = quiet();
+    profile.options.log_rows_max = 2;
+    notices(
+        INVARIANT,
+        with(InjectedFault::OvertakePushes, profile),
+        |world| {
+            fetch_beside_pushes(world)?;
+            assert!(world.met.contains("full sync"));
+            Ok(())
+        },
+    );
 }
 
 #[test]
