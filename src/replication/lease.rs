@@ -21,6 +21,8 @@ pub enum LeaseMessage {
     /// The answer of a node with congested links. Its permit is longer by this many milliseconds, because
     /// the usual permit might end before the answer arrives.
     CongestedAnswer(LeaseAnswer, u16),
+    /// The sender begins no more writes that the receiver has forwarded with an epoch below this one.
+    WithdrawalConfirmed(u64),
 }
 
 impl LeaseMessage {
@@ -32,7 +34,7 @@ impl LeaseMessage {
                 .grant
                 .as_ref()
                 .is_none_or(|grant| grant.copies.is_none()),
-            Self::NoMajority(_) => false,
+            Self::NoMajority(_) | Self::WithdrawalConfirmed(_) => false,
         }
     }
 }

@@ -187,6 +187,9 @@ impl Coordinator {
                 self.copies.leases().take_warning(call, from, partitions);
                 self.fail_over(call, &self.copies.view());
             }
+            LeaseMessage::WithdrawalConfirmed(epoch) => {
+                self.copies.leases().confirm_withdrawal(from, epoch)
+            }
         }
     }
 

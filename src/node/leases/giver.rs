@@ -141,20 +141,30 @@ impl Giver {
         (id, progress)
     }
 
-    /// The giver has answered the request that was `sent` then, with a permit of this `length`.
+    /// The giver has answered the request that was `sent` then, with a permit of this `length`. Returns
+    /// whether the answer names a new withdrawal.
     pub(super) fn hear(
         &mut self,
         now: Instant,
         sent: Instant,
         withdrawn_below: u64,
         length: Duration,
-    ) {
+    ) -> bool {
         self.round_trip.add(now, now.since(sent));
         (self.silence, self.is_late) = (Duration::ZERO, false);
+        let (until, known) = &mut self.permit;
         if self.answered <= Some(sent) {
-            self.answered = Some(sent);
-            self.permit = (sent + length, withdrawn_below);
+            (self.answered, *until) = (Some(sent), sent + length);
+            if !are_of_one_process(*known, withdrawn_below) {
+                *known = withdrawn_below >> EPOCH_BITS << EPOCH_BITS;
+            }
         }
+        // Requests may overtake each other as datagrams, so a later one may have the older answer.
+        let is_new = are_of_one_process(*known, withdrawn_below) && *known < withdrawn_below;
+        if is_new {
+            *known = withdrawn_below;
+        }
+        is_new
     }
 
     /// Whether this node may begin a write that the giver has forwarded in this epoch.
@@ -162,7 +172,7 @@ impl Giver {
         let (until, withdrawn_below) = self.permit;
         if until <= now {
             Permit::Unknown
-        } else if epoch < withdrawn_below || (epoch ^ withdrawn_below) >> EPOCH_BITS != 0 {
+        } else if epoch < withdrawn_below || !are_of_one_process(epoch, withdrawn_below) {
             Permit::Withdrawn
         } else {
             Permit::Given
@@ -267,5 +277,33 @@ impl Giver {
     /// Stops waiting for the writes in `reached`, which the copies now have.
     pub(super) fn reach(&mut self, reached: &BTreeMap<PartitionId, DotSet>) {
         (self.word.wait).prune(&|id, dots| reached.get(&id) != Some(dots));
+    }
+}
+
+fn are_of_one_process(epoch: u64, other: u64) -> bool {
+    epoch >> EPOCH_BITS == other >> EPOCH_BITS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_confirmed_withdrawal_holds_in_whatever_order_the_answers_come() {
+        let (at, first) = (
+            |ms| Instant::ZERO + Duration::from_millis(ms),
+            7 << EPOCH_BITS,
+        );
+        let mut giver = Giver::default();
+        assert!(!giver.hear(at(10), at(1), first, LEASE));
+        assert!(giver.hear(at(11), at(2), first + 1, LEASE));
+        assert!(!giver.hear(at(12), at(3), first, LEASE));
+        assert!(giver.permit(at(13), first) == Permit::Withdrawn);
+        assert!(giver.permit(at(13), first + 1) == Permit::Given);
+
+        let restarted = 5 << EPOCH_BITS;
+        assert!(!giver.hear(at(14), at(4), restarted, LEASE));
+        assert!(!giver.hear(at(15), at(2), first + 2, LEASE));
+        assert!(giver.permit(at(16), restarted) == Permit::Given);
     }
 }

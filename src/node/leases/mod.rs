@@ -627,9 +627,10 @@ impl Leases {
             || !self.has_stalled_within(now, SILENCE) && self.state.lock().has_failed_alone(id)
     }
 
-    /// Whether a member has answered a request that was sent at or after a time.
-    pub(crate) fn has_answered_since(&self, id: NodeId, since: Instant) -> bool {
-        self.state.lock().answered(id) >= Some(since)
+    /// Whether an owner has confirmed the withdrawal that was made at a time, or has answered a later request.
+    pub(crate) fn has_answered_since(&self, id: NodeId, withdrawn: Instant) -> bool {
+        let state = &mut *self.state.lock();
+        state.answered(id) >= Some(withdrawn) || state.promises().unconfirmed_until(id).is_none()
     }
 
     /// Withdraws all writes that were forwarded to an owner. Returns the epoch of later ones.
@@ -637,9 +638,14 @@ impl Leases {
         self.state.lock().promises().withdraw(id)
     }
 
+    /// An owner has confirmed the withdrawal with this epoch.
+    pub(crate) fn confirm_withdrawal(&self, id: NodeId, epoch: u64) {
+        self.state.lock().promises().confirm_withdrawal(id, epoch);
+    }
+
     /// Whether an owner may still begin a write that was withdrawn.
     pub(crate) fn may_begin_withdrawn(&self, now: Instant, id: NodeId) -> bool {
-        self.state.lock().promises().may_begin_withdrawn(now, id)
+        Some(now) < self.state.lock().promises().unconfirmed_until(id)
     }
 }
 

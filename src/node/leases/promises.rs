@@ -24,8 +24,9 @@ struct LeaseHolder {
     is_unbroken: bool,
     /// Until when an answer lets the holder begin writes that this node has forwarded.
     permitted_until: Instant,
-    /// The epoch of the last withdrawal from the holder, and until when the holder may not know of it.
-    withdrawal: (u64, Instant),
+    /// The epoch of the last withdrawal from the holder, and until when the holder may not know of it. The
+    /// time is none once the holder has confirmed the withdrawal.
+    withdrawal: (u64, Option<Instant>),
 }
 
 /// The giver's side of the leases.
@@ -114,13 +115,24 @@ impl Promises {
     pub(super) fn withdraw(&mut self, id: NodeId) -> u64 {
         self.last_epoch += 1;
         let holder = self.holders.entry(id).or_default();
-        holder.withdrawal = (self.last_epoch, holder.permitted_until);
+        holder.withdrawal = (self.last_epoch, Some(holder.permitted_until));
         self.last_epoch
     }
 
-    /// Whether a node may still begin a write that was withdrawn.
-    pub(super) fn may_begin_withdrawn(&self, now: Instant, id: NodeId) -> bool {
-        (self.holders.get(&id)).is_some_and(|holder| now < holder.withdrawal.1)
+    /// A node has confirmed the withdrawal with this epoch.
+    pub(super) fn confirm_withdrawal(&mut self, id: NodeId, epoch: u64) {
+        if let Some(holder) = self
+            .holders
+            .get_mut(&id)
+            .filter(|of| of.withdrawal.0 == epoch)
+        {
+            holder.withdrawal.1 = None;
+        }
+    }
+
+    /// Until when a node may begin a write that was withdrawn; none if the node has confirmed the withdrawal.
+    pub(super) fn unconfirmed_until(&self, id: NodeId) -> Option<Instant> {
+        self.holders.get(&id)?.withdrawal.1
     }
 
     /// Answers the request of a member that has the same roster as this node.

@@ -394,7 +394,12 @@ impl LeaseState {
         let Some(giver) = giver.filter(|_| answer.id.process == self.process && sent <= now) else {
             return;
         };
-        giver.hear(now, sent, answer.withdrawn_below, LEASE + longer_permit);
+        if giver.hear(now, sent, answer.withdrawn_below, LEASE + longer_permit) {
+            call.send(
+                from,
+                LeaseMessage::WithdrawalConfirmed(answer.withdrawn_below).into(),
+            );
+        }
         if now.since(sent) >= late_after {
             self.suspects.prolong(now, from);
         }

@@ -392,7 +392,8 @@ fn a_restart_permits_no_write_that_was_withdrawn() {
     play("restarted-asker", sharded(), story).expect("it holds");
 }
 
-/// The owner is well, and its link is up again before the asker has missed it.
+/// The owner is well, and its link is up again before the asker has missed it. The owner confirms the
+/// withdrawal, so a write does not wait for the end of its permit.
 #[test]
 fn a_request_whose_answer_a_stream_has_lost_must_be_sent_again() {
     let profiles = with(InjectedFault::IgnoreNewStreams, sharded());
@@ -410,7 +411,7 @@ fn a_request_whose_answer_a_stream_has_lost_must_be_sent_again() {
                 let peer = world.nodes[owner].id;
                 world.act(outsider, |process, now| process.link(now, peer, true));
             }
-            world.pass(1_000)?;
+            world.pass(500)?;
             if world.pool.checked == checked {
                 world.fail(PROMPT, format!("no reply to {command:?}"));
             }
