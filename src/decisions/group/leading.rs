@@ -193,15 +193,16 @@ impl RaftGroup {
             .trial
             .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
         let may_take_over = |(to, reason): &(NodeId, HandoverReason)| {
-            *reason != HandoverReason::Preferred || {
-                // Decisions would wait while the next primary fetched the plain writes, so it must first store an
-                // entry that names them all.
-                let (_, index) = *duties
-                    .trial
-                    .get_or_insert_with(|| (*to, lead.append_trial(context, raft)));
-                let follower = raft.follower(*to);
-                follower.is_some_and(|follower| follower.stored() >= index)
-            }
+            // Decisions would wait while this node fetched the plain writes of the next primary, or the
+            // reverse. So the next primary must first store an entry that names all plain writes here.
+            *reason != HandoverReason::Preferred
+                || lead.has_writes_of(*to) && {
+                    let (_, index) = *duties
+                        .trial
+                        .get_or_insert_with(|| (*to, lead.append_trial(context, raft)));
+                    let follower = raft.follower(*to);
+                    follower.is_some_and(|follower| follower.stored() >= index)
+                }
         };
         if let Some((to, reason)) = successor.filter(may_take_over) {
             context.note(GroupNote::HandsOver { to, reason });

@@ -59,6 +59,11 @@ impl Gathering {
         !self.open.is_empty()
     }
 
+    /// Whether the primary has the writes that a member had when it became reachable.
+    pub(crate) fn has_writes_of(&self, member: NodeId) -> bool {
+        self.gathered.contains(&member)
+    }
+
     /// Whether writes of decisions are still being fetched.
     pub(crate) fn lacks_decisions(&self, context: &StepContext<'_>) -> bool {
         self.open.values().any(|open| open.has_decisions(context))

@@ -218,6 +218,11 @@ impl Leadership {
         self.gathering.is_enough()
     }
 
+    /// Whether this node has the writes that a member has made while it was away.
+    pub(crate) fn has_writes_of(&self, member: NodeId) -> bool {
+        self.gathering.has_writes_of(member)
+    }
+
     /// The extra time that the running turn gets for its writes.
     pub(crate) fn earned(&self) -> Duration {
         self.turn

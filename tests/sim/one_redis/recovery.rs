@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use netdb_core::clock::{ActorId, NodeId, VersionVector};
 use netdb_core::placement::PartitionId;
-use netdb_node::replication::{ConsistencyLevel, PeerMessage, Request};
+use netdb_node::replication::{Consistency, ConsistencyLevel, PeerMessage, Request};
 use netdb_store::InjectedFault;
 
 use super::forwarding::writes_stay_on;
@@ -12,7 +12,7 @@ use super::{PROMPT, rows_are_lost, with_strikes};
 use crate::canaries::{Played, notices, play, quiet, sharded, with};
 use crate::clients::pool::Command::{self, Add, Del, Expire, Get, Incr, Length, Push, Set};
 use crate::clients::pool::IGNORED;
-use crate::plan::{Disk, Fault};
+use crate::plan::{Disk, Fault, Profile};
 use crate::world::World;
 use crate::world::net::Leak;
 use crate::world::strikes::{SERVED, Strike};
@@ -300,4 +300,39 @@ fn a_node_fetches_the_writes_from_behind_a_cut_link_at_once() {
         Ok(())
     };
     play("behind-a-cut", with_strikes(), story).expect("it holds");
+}
+
+/// The entries of a primary name its plain writes, and a voter stores an entry only when it has those writes.
+#[test]
+fn a_returning_owner_becomes_the_primary_only_when_another_voter_has_its_writes() {
+    let mut profile = sharded();
+    (profile.sync_rate, profile.options.delta_bytes) = (Profile::strikes().sync_rate, 1_024);
+    let story = |world: &mut World| {
+        let [node, second, ..] = world.warm_up_sharded()?;
+        let (key, length) = (world.neighbour_key(), Duration::from_secs(6));
+        world.strike(node, Strike::CutOff, length);
+        for _ in 0..100 {
+            let request = Push.request(key.clone());
+            world.with_data(node, |data, now, effects| {
+                (data.batch()).submit(
+                    now,
+                    request,
+                    false,
+                    Consistency::default(),
+                    || IGNORED,
+                    effects,
+                );
+            });
+            world.pass(50)?;
+        }
+        for _ in 0..400 {
+            world.expect_service(second, Incr, 1_000)?;
+            world.pass(50)?;
+        }
+        let id = world.data(second).keyspace().partition_of(&key);
+        let primary = world.data(second).decisions().inbox().primary_of(id);
+        assert_eq!(primary, Some(world.nodes[node].id));
+        Ok(())
+    };
+    play("returning-owner", profile, story).expect("it holds");
 }
