@@ -86,6 +86,9 @@ pub trait Replica: Send + Sync {
     /// Fetches the writes that a peer has and these copies lack.
     fn fetch(&self, call: &mut Call<'_>, from: NodeId, partitions: Vec<PartitionId>);
 
+    /// Fetches no further pieces of long pulls until this time.
+    fn pause_fetches(&self, _until: Instant) {}
+
     /// Runs a request of a group of one on the copy itself, and answers it.
     fn run_alone(&self, call: &mut Call<'_>, proposal: Proposal);
 

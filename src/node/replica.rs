@@ -117,6 +117,10 @@ impl Replica for LocalReplica {
         self.anti_entropy.differ(call, from, partitions, false);
     }
 
+    fn pause_fetches(&self, until: Instant) {
+        self.anti_entropy.pause(until);
+    }
+
     fn run_alone(&self, call: &mut Call<'_>, proposal: Proposal) {
         self.coordinator
             .serve_alone(call, proposal, |shard, task, request| {

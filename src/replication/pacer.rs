@@ -53,6 +53,14 @@ impl Pacer {
         self.paid_at.max(now)
     }
 
+    /// Delays all requests for further pieces until this time at least.
+    pub fn pause(&mut self, until: Instant) {
+        self.paid_at = self.paid_at.max(until);
+        self.waiting
+            .values_mut()
+            .for_each(|due| *due = until.max(*due));
+    }
+
     /// Delays a request until `due`.
     pub fn wait(&mut self, question: Question, due: Instant) {
         self.waiting.insert(question, due);

@@ -258,4 +258,6 @@ pub enum InjectedFault {
     HideElements,
     /// N133: a deletion also removes the unseen writes that have not passed the referee (R97).
     OrderUnreviewedWrites,
+    /// N134: a primary fetches the writes of a returning member faster than its followers do (R99).
+    OutrunFollowers,
 }

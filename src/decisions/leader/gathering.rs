@@ -64,6 +64,13 @@ impl Gathering {
         self.gathered.contains(&member)
     }
 
+    /// Whether the writes of a member take long to fetch, and the primary has a majority without that member.
+    pub(crate) fn has_backlog(&self, context: &StepContext<'_>) -> bool {
+        let is_long =
+            |open: &Ungathered| open.wait.is_some() && context.has_passed(PATIENCE, open.since);
+        self.open.values().any(is_long) && self.gathered.len() >= context.owners.size() / 2
+    }
+
     /// Whether writes of decisions are still being fetched.
     pub(crate) fn lacks_decisions(&self, context: &StepContext<'_>) -> bool {
         self.open.values().any(|open| open.has_decisions(context))

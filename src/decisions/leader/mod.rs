@@ -23,8 +23,8 @@ use netdb_core::machine::Instant;
 use netdb_core::object::Ticket;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, ProposalResult, Reminder,
-    Reservation, SentProposal, SentProposals, extra_time,
+    AskingRound, DecisionBatch, Effect, EntryPayload, GroupId, LATE_AFTER, ProposalResult,
+    Reminder, Reservation, SentProposal, SentProposals, extra_time,
 };
 use netdb_store::InjectedFault;
 use netdb_store::exchange::Push;
@@ -143,6 +143,9 @@ pub(crate) struct Leadership {
     prerequisites: Prerequisites,
     /// The partitions with plain writes that no entry has named.
     untold: BTreeSet<PartitionId>,
+    /// The index of the entry by which the primary tests whether its followers keep up with a backlog, and
+    /// when that test began.
+    probe: (u64, Instant),
     /// When the log last advanced, or had nothing left to apply.
     advanced: Instant,
     /// When the primary was last ready to decide, or else when it was elected.
@@ -301,9 +304,35 @@ impl Leadership {
         if self.is_entry_due(context) {
             self.propose(context, raft);
         }
+        if is_ready && can_store && !mandate.is_leaving {
+            self.pace_backlog(context, raft);
+        }
         let is_long = |turn: &RunningTurn| context.has_passed(BUSY_TURN, turn.began);
         self.turn.as_ref().is_some_and(is_long)
             || raft.log().bytes_between(raft.applied(), u64::MAX) >= BUSY_BYTES
+    }
+
+    /// Keeps the primary from fetching a backlog faster than its followers, which store no entry before they
+    /// have what the primary had (R99). The primaries of partitions could pause each other for ever.
+    fn pace_backlog(&mut self, context: &StepContext<'_>, raft: &mut GroupRaft) {
+        let (index, since) = self.probe;
+        if !context.is_whole
+            || !context.has_passed(LATE_AFTER, since)
+            || !self.gathering.has_backlog(context)
+            || context.breaks(InjectedFault::OutrunFollowers)
+        {
+            return;
+        }
+        if raft.commit() < index {
+            return context
+                .replica
+                .pause_fetches(context.now.mono + LATE_AFTER / 4);
+        }
+        // The entry of a running script names all plain writes too.
+        if self.open.is_none() && self.turn.is_none() {
+            self.append_trial(context, raft);
+        }
+        self.probe = (raft.last_index(), context.awake);
     }
 
     /// Appends an entry that names all plain writes here. Returns its index.

@@ -93,6 +93,11 @@ impl AntiEntropy {
         self.pacer.lock().set_rate(rate);
     }
 
+    /// Fetches no further pieces of long pulls until this time.
+    pub(crate) fn pause(&self, until: Instant) {
+        self.pacer.lock().pause(until);
+    }
+
     /// Whether the rate delays a fetch.
     #[cfg(any(test, feature = "testing"))]
     pub fn is_paced(&self) -> bool {

@@ -1,9 +1,12 @@
 //! Stories of nodes that recover from a fault, or go round one, while every command must be served.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
+use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId, VersionVector};
 use netdb_core::placement::PartitionId;
+use netdb_node::Tuning;
 use netdb_node::replication::{Consistency, ConsistencyLevel, PeerMessage, Request};
 use netdb_store::InjectedFault;
 
@@ -302,29 +305,37 @@ fn a_node_fetches_the_writes_from_behind_a_cut_link_at_once() {
     play("behind-a-cut", with_strikes(), story).expect("it holds");
 }
 
+impl World {
+    /// The first node is cut off, and each of the nodes takes 100 writes meanwhile. The first node returns a
+    /// second after the last write.
+    fn write_in_isolation(&mut self, nodes: &[usize], key: &Bytes) -> Played {
+        self.strike(nodes[0], Strike::CutOff, Duration::from_secs(6));
+        for _ in 0..100 {
+            for node in nodes {
+                let request = Push.request(key.clone());
+                self.with_data(*node, |data, now, effects| {
+                    data.submit(now, request, Consistency::default(), || IGNORED, effects);
+                });
+            }
+            self.pass(50)?;
+        }
+        Ok(())
+    }
+}
+
+/// The nodes need about ten seconds to fetch 100 writes.
+fn with_slow_fetches(mut profile: Profile) -> Profile {
+    (profile.sync_rate, profile.options.delta_bytes) = (Profile::strikes().sync_rate, 1_024);
+    profile
+}
+
 /// The entries of a primary name its plain writes, and a voter stores an entry only when it has those writes.
 #[test]
 fn a_returning_owner_becomes_the_primary_only_when_another_voter_has_its_writes() {
-    let mut profile = sharded();
-    (profile.sync_rate, profile.options.delta_bytes) = (Profile::strikes().sync_rate, 1_024);
     let story = |world: &mut World| {
         let [node, second, ..] = world.warm_up_sharded()?;
-        let (key, length) = (world.neighbour_key(), Duration::from_secs(6));
-        world.strike(node, Strike::CutOff, length);
-        for _ in 0..100 {
-            let request = Push.request(key.clone());
-            world.with_data(node, |data, now, effects| {
-                (data.batch()).submit(
-                    now,
-                    request,
-                    false,
-                    Consistency::default(),
-                    || IGNORED,
-                    effects,
-                );
-            });
-            world.pass(50)?;
-        }
+        let key = world.neighbour_key();
+        world.write_in_isolation(&[node], &key)?;
         for _ in 0..400 {
             world.expect_service(second, Incr, 1_000)?;
             world.pass(50)?;
@@ -334,5 +345,31 @@ fn a_returning_owner_becomes_the_primary_only_when_another_voter_has_its_writes(
         assert_eq!(primary, Some(world.nodes[node].id));
         Ok(())
     };
-    play("returning-owner", profile, story).expect("it holds");
+    play("returning-owner", with_slow_fetches(sharded()), story).expect("it holds");
+}
+
+/// The primary could fetch the writes of a returning node five times as fast as the third voter. The returning
+/// node stores no entry either, because it lacks the writes of the others.
+#[test]
+fn a_primary_must_not_fetch_a_backlog_faster_than_its_followers() {
+    let profiles = with(InjectedFault::OutrunFollowers, with_slow_fetches(quiet()));
+    notices(PROMPT, profiles, |world| {
+        let [primary, second, node] = world.warm_up()?;
+        for (node, rate) in [(primary, 10_000), (node, 500)] {
+            let tuning = Tuning {
+                consistency: Consistency::default(),
+                timeout: Duration::from_secs(2),
+                sync_interval: Duration::from_secs(1),
+                sync_rate: NonZeroU64::new(rate).expect("above zero"),
+                evict_after: Duration::MAX,
+            };
+            world.data(node).tune(world.now_at(node), &tuning);
+        }
+        world.write_in_isolation(&[node, second], &world.neighbour_key())?;
+        for _ in 0..8 {
+            world.pass(2_000)?;
+            world.expect_service(second, Incr, 2_500)?;
+        }
+        Ok(())
+    });
 }

@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 122] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 123] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -142,6 +142,7 @@ impl InjectedFault {
         (Self::MergeTypes, "N131", "R98"),
         (Self::HideElements, "N132", "R97"),
         (Self::OrderUnreviewedWrites, "N133", "R97"),
+        (Self::OutrunFollowers, "N134", "R99"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -106,6 +106,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::MergeTypes
         | InjectedFault::HideElements
         | InjectedFault::OrderUnreviewedWrites
+        | InjectedFault::OutrunFollowers
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
