@@ -1,9 +1,12 @@
 //! Published messages, and the writes that they may overtake.
 //!
 //! A subscriber must find the writes that came before a message. Within a region the publisher waits
-//! until they are visible. Other writes may still be on their way: those to another region, those at
-//! `write=one`, and those of an isolated node. They are *announced* before the next message, and the
-//! receiver's reads and removals then wait for them (`shard::required`).
+//! until they are visible. Other writes may still be on their way: those to another region, and those at
+//! `write=one`. They are *announced* before the next message, and the receiver's reads and removals then
+//! wait for them (`shard::required`).
+//!
+//! The writes of an isolated node are not announced. Their merge may take minutes, and until then no copy
+//! has both those writes and the writes of the majority.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,11 +67,13 @@ impl Announcer {
             if marked & bit(at) == 0 {
                 continue;
             }
-            for copy in shard.lock().partitions().filter(|of| of.id() != SYSTEM) {
+            let (shard, none) = (shard.lock(), VersionVector::new());
+            for copy in shard.partitions().filter(|of| of.id() != SYSTEM) {
                 if self.hashes.lock().insert(copy.id(), copy.clock().hash())
                     != Some(copy.clock().hash())
                 {
-                    writes.push((copy.id(), copy.history().of_recent_writers()));
+                    let backlog = shard.backlogs.get(&copy.id()).unwrap_or(&none);
+                    writes.push((copy.id(), copy.history().of_recent_writers().above(backlog)));
                 }
             }
         }

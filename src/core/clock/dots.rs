@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ACTORS_MAX, ActorId, ClockError, Dot, RUNS_MAX, RunSet};
+use super::{ACTORS_MAX, ActorId, ClockError, Dot, RUNS_MAX, RunSet, VersionVector};
 
 /// A set of dots, as runs per actor. Used for the content of a delta and for live dots.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +29,16 @@ impl DotSet {
     #[must_use]
     pub fn of_actors(mut self, is_kept: impl Fn(ActorId) -> bool) -> Self {
         self.0.retain(|actor, _| is_kept(*actor));
+        self
+    }
+
+    /// Keeps only the dots that `floor` does not include.
+    #[must_use]
+    pub fn above(mut self, floor: &VersionVector) -> Self {
+        self.0.retain(|actor, runs| {
+            runs.remove_to(floor.get(*actor));
+            !runs.is_empty()
+        });
         self
     }
 

@@ -16,7 +16,8 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::PartitionId;
 use netdb_decisions::{Decisions, Proposal};
 use netdb_replication::{
-    Call, Consistency, Effect, OrderedGuard, Reply, ReplyTo, Request, Requester, View,
+    Call, Consistency, ConsistencyLevel, Effect, OrderedGuard, Reply, ReplyTo, Request, Requester,
+    View,
 };
 use netdb_store::InjectedFault;
 
@@ -171,8 +172,7 @@ impl<'a> ShardBatch<'a> {
             self.has_replied |= reply.is_some();
             return reply;
         }
-        let is_leased = || (copies.leases()).concern(&held.view, partition, consistency.write);
-        if request.is_write() && (has_regions || !is_leased()) {
+        if request.is_write() && (has_regions || consistency.write == ConsistencyLevel::One) {
             announcer.announce_writes_of(partition);
         }
         task.may_stage = request.is_write();

@@ -399,6 +399,13 @@ impl Coordinator {
         if let Some(refereeing) = refereeing {
             refereeing.judge_own(shard, &mut task.call, task.needs_verdict);
         }
+        if self.copies.leases().is_isolated(Some(task.partition))
+            && let Some(copy) = shard.partitions.get(&task.partition)
+        {
+            shard
+                .backlogs
+                .insert(task.partition, copy.clock().base_vector());
+        }
         if let Some(key) = removed {
             outcome = outcome.and_then(|reply| match reply {
                 Some(done) if done.dot().is_none() => {

@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use netdb_core::clock::VersionVector;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Referee, View, WritePolicy};
 use netdb_store::Partition;
@@ -62,6 +63,8 @@ pub(crate) struct Shard {
     pub(crate) repeats: Repeats,
     pub(crate) wait_queues: WaitQueues,
     pub(crate) sync: ShardSync,
+    /// What each copy had at its last write in isolation. No message announces these writes.
+    pub(crate) backlogs: BTreeMap<PartitionId, VersionVector>,
 }
 
 impl Shard {
@@ -73,6 +76,7 @@ impl Shard {
         first_id: u64,
     ) -> Self {
         Self {
+            backlogs: BTreeMap::new(),
             partitions,
             policy: WritePolicy::default(),
             held: HeldRequests::default(),

@@ -373,3 +373,28 @@ fn a_primary_must_not_fetch_a_backlog_faster_than_its_followers() {
         Ok(())
     });
 }
+
+/// No copy has both the backlog of the returning node and the writes of the majority, so a read that had to
+/// find both once got an error.
+#[test]
+fn a_message_of_a_returning_node_delays_no_read_on_the_others() {
+    let story = |world: &mut World| {
+        let [_, second, node] = world.warm_up()?;
+        let key = world.neighbour_key();
+        world.write_in_isolation(&[node, second], &key)?;
+        for _ in 0..20 {
+            world.pass(200)?;
+            world.with_data(node, |data, now, effects| {
+                let alone = Consistency {
+                    write: ConsistencyLevel::One,
+                    ..Consistency::default()
+                };
+                data.submit(now, Push.request(key.clone()), alone, || IGNORED, effects);
+                data.announcer().publish(&key, &key, effects);
+            });
+            world.expect_service(second, Get, 500)?;
+        }
+        Ok(())
+    };
+    play("returning-publisher", with_slow_fetches(quiet()), story).expect("it holds");
+}
