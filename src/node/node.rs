@@ -623,7 +623,7 @@ impl Node {
         if self.copies.gate().why_refused(true).is_none() {
             let on_duty = is_on_duty(now, &view);
             self.copies.resume_syncs(call, &view, on_duty);
-            self.sweeper.sweep_all(call, on_duty, is_in_step);
+            self.sweeper.begin_round(on_duty, is_in_step);
             self.decisions.claims().review(call, &view);
             let inbox = self.decisions.inbox();
             let gaps = (self.anti_entropy).close_dead_actors(

@@ -4,8 +4,8 @@
 //! owner makes for all replicas. A deletion also takes a key that a client has renewed on another node. So a
 //! copy is swept only up to the time at which it is known to have had all acknowledged writes (R92).
 //!
-//! Each partition gets one step a second. Keys with one `{tag}` and the fields of a hash may expire faster
-//! than that, so a partition whose step was full gets further steps in between.
+//! Once a second all partitions are queued for a step, and a partition whose step was full is queued again.
+//! One call takes only a few steps, because the same timer renews the leases.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,9 +32,12 @@ const LAG_MAX: Duration = Duration::from_secs(10);
 /// An idle node asks for a lease so long before a key expires, so that the next sweep finds its copy current.
 const LEASE_AHEAD_MS: u64 = 1_000;
 
-/// The time until a further step, for each row of the last one. That allows 100,000 rows a second, which is
-/// more than clients can write to one partition.
-const TIME_PER_ROW: Duration = Duration::from_micros(10);
+/// The time until the next steps, for each row of the last ones. That allows 250,000 rows a second, which is
+/// about as many as one core removes.
+const TIME_PER_ROW: Duration = Duration::from_micros(4);
+
+/// A step with so many rows counts as full, and a call takes no further step after so many.
+const FULL_ROWS: usize = EXPIRE_KEYS_MAX / 2;
 
 /// Removes expired data from the copies.
 pub(crate) struct Sweeper {
@@ -48,9 +51,12 @@ struct SweeperState {
     /// The present cut, and since when it has been the same, by the wall clock.
     cut: NetworkCut,
     cut_since_ms: u64,
-    /// The partitions that get further steps, in turn, and the time of the next step.
-    backlog: VecDeque<PartitionId>,
+    /// The partitions that wait for a step, and the time of the next step.
+    queue: VecDeque<PartitionId>,
     due: Instant,
+    /// Whether this node also does what the first owner has left undone.
+    on_duty: bool,
+    is_in_step: bool,
 }
 
 /// Whose writes this node cannot expect soon.
@@ -82,37 +88,45 @@ impl Sweeper {
         }
     }
 
-    /// Takes a step in every partition. A node that is `on_duty` also does what the first owner has left undone.
-    pub(crate) fn sweep_all(&self, call: &mut Call<'_>, on_duty: bool, is_in_step: bool) {
-        let round = SweepRound {
-            on_duty,
-            is_in_step,
-            ..self.round(call.now())
-        };
-        for mut shard in self.copies.each_shard() {
-            for copy in shard.partitions.values_mut() {
-                self.step(call, &round, copy);
-            }
+    /// Queues all partitions for a step.
+    pub(crate) fn begin_round(&self, on_duty: bool, is_in_step: bool) {
+        let mut ids = BTreeSet::<PartitionId>::new();
+        for shard in self.copies.each_shard() {
+            ids.extend(shard.partitions.keys());
         }
+        let mut state = self.state.lock();
+        (state.on_duty, state.is_in_step) = (on_duty, is_in_step);
+        for id in &state.queue {
+            ids.remove(id);
+        }
+        state.queue.extend(ids);
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let state = self.state.lock();
-        (!state.backlog.is_empty()).then_some(state.due)
+        (!state.queue.is_empty()).then_some(state.due)
     }
 
-    /// Takes a further step if one is due, and the disk keeps up.
+    /// Takes the steps that are due.
     pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
-        let due = self.poll_timeout().filter(|due| *due <= call.now().mono);
-        let Some(id) = due.and_then(|_| self.state.lock().backlog.pop_front()) else {
+        if self.poll_timeout().is_none_or(|due| due > call.now().mono) {
             return;
-        };
-        let round = self.round(call.now());
-        if self.copies.gate().why_refused(true).is_none()
-            && let Some(copy) = self.copies.shard_of(id).lock().partitions.get_mut(&id)
-            && !copy.rows().is_behind()
+        }
+        if self.copies.gate().why_refused(true).is_some() {
+            return self.state.lock().queue.clear();
+        }
+        let (round, mut rows) = (self.round(call.now()), 0);
+        let next = || self.state.lock().queue.pop_front();
+        while rows < FULL_ROWS
+            && let Some(id) = next()
         {
-            self.step(call, &round, copy);
+            if let Some(copy) = self.copies.shard_of(id).lock().partitions.get_mut(&id) {
+                rows += self.step(call, &round, copy);
+            }
+        }
+        self.state.lock().due = call.now().mono + TIME_PER_ROW * rows as u32;
+        if rows > 0 {
+            self.copies.storage().note_commit();
         }
     }
 
@@ -150,12 +164,13 @@ impl Sweeper {
             far_lag,
             cut,
             cut_since_ms: state.cut_since_ms,
-            on_duty: false,
-            is_in_step: false,
+            on_duty: state.on_duty,
+            is_in_step: state.is_in_step,
         }
     }
 
-    fn step(&self, call: &mut Call<'_>, round: &SweepRound, copy: &mut Partition) {
+    /// Returns how many rows the step has removed.
+    fn step(&self, call: &mut Call<'_>, round: &SweepRound, copy: &mut Partition) -> usize {
         let (id, group) = (copy.id(), round.view.group(copy.id()));
         copy.meet(&group.receivers(), round.view.is_single());
         let (removal, duties) = self.plan(call, round, copy);
@@ -167,14 +182,11 @@ impl Sweeper {
         );
         let done = swept.sweep(copy, &removal, duties);
         drop(authorship);
+        let rows = swept.rows();
         if let Err(error) = done {
             call.storage_failed(id, &error);
-        } else if swept.rows() >= EXPIRE_KEYS_MAX / 2 {
-            let mut state = self.state.lock();
-            state.due = call.now().mono + TIME_PER_ROW * swept.rows() as u32;
-            if !state.backlog.contains(&id) {
-                state.backlog.push_back(id);
-            }
+        } else if rows >= FULL_ROWS && !copy.rows().is_behind() {
+            self.state.lock().queue.push_back(id);
         }
         let (pushes, lapses) = swept.into_parts();
         for (key, lapse) in lapses {
@@ -183,6 +195,7 @@ impl Sweeper {
         for push in pushes {
             call.push_to(group.near(), &Arc::new(push));
         }
+        rows
     }
 
     /// For how long a copy may have missed writes of its region; none if this node is isolated. Asks for a
