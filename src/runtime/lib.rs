@@ -157,6 +157,7 @@ pub use system::background::{aside, own_task};
 pub use system::descriptors::{clients_within_limit, open_files, raise_open_files_limit};
 pub use system::limiter::Limiter;
 pub use system::memory::{client_memory, default_budget, kib_of, resident_bytes, script_memory};
+pub use system::pace::Pace;
 pub use system::striped::Striped;
 pub use transport::links::Links;
 pub use transport::ports::{ClientPorts, http_listener};

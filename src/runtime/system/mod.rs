@@ -7,5 +7,6 @@ pub(super) mod clock;
 pub(super) mod descriptors;
 pub(super) mod limiter;
 pub(super) mod memory;
+pub(super) mod pace;
 pub(super) mod striped;
 pub(super) mod tasks;

@@ -11,7 +11,7 @@ use std::vec::IntoIter;
 
 use netdb_node::request::{Reply, Request};
 use netdb_resp::Value;
-use netdb_runtime::{Handle, RequestBatch, Submitted, UnderWay};
+use netdb_runtime::{Handle, Pace, RequestBatch, Submitted, UnderWay};
 use tokio::time::Instant;
 
 use super::window::{WindowPlace, WriteWindow};
@@ -19,14 +19,6 @@ use super::{BatchContext, ReplyMemory, Worker};
 use crate::connection::client_memory::SHORT_REPLY_BYTES;
 use crate::failure::Failure;
 use crate::outcome::{Outcome, all_succeeded};
-
-/// How long a command keeps its thread while other clients wait. Even beside several long commands,
-/// the next client gets its reply within ten milliseconds.
-const TIME_SLICE: Duration = Duration::from_millis(1);
-
-/// Parts that a command always begins in its first time slice, however long they take: so other
-/// clients never see a change of a few keys half done.
-const TOGETHER: usize = 8;
 
 /// How often a task that waits for the disk checks again.
 const DISK_POLL: Duration = Duration::from_millis(5);
@@ -41,37 +33,6 @@ pub async fn await_disk(node: &Handle) {
     let begun = Instant::now();
     while node.store().is_crowded() && begun.elapsed() < DISK_WAIT_MAX {
         tokio::time::sleep(DISK_POLL).await;
-    }
-}
-
-/// Measures the time slices of a command with many steps.
-pub struct Pace(Instant);
-
-impl Pace {
-    /// Begins the first time slice.
-    pub fn begin() -> Self {
-        Self(Instant::now())
-    }
-
-    /// Whether other clients should be served.
-    pub(crate) fn is_over(&self) -> bool {
-        self.0.elapsed() >= TIME_SLICE
-    }
-
-    /// Like `step`, except that up to `TOGETHER` keys are changed in one time
-    /// slice.
-    pub async fn step_of(&mut self, keys: usize) {
-        if keys > TOGETHER {
-            self.step().await;
-        }
-    }
-
-    /// Call before each step: yields to other clients if this time slice is over.
-    pub async fn step(&mut self) {
-        if self.is_over() {
-            tokio::task::yield_now().await;
-            *self = Self::begin();
-        }
     }
 }
 
@@ -189,7 +150,8 @@ impl BatchContext<'_, '_> {
             }
             begun.begin(request, slowdown, |request| self.submit(request));
             client_memory.check_reply(begun.bytes)?;
-            has_more = begun.waiting.is_some() || !is_alone && part >= TOGETHER && pace.is_over();
+            has_more =
+                begun.waiting.is_some() || !is_alone && part >= Pace::TOGETHER && pace.is_over();
             if has_more {
                 break;
             }
