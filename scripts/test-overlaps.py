@@ -173,14 +173,22 @@ def slow_pairs_of(commands):
 
 
 def triples_of(commands):
-    """Leaves out the triples in which a removal may find nothing because of a write that is not ordered yet.
-
-    Such a removal is a read. It arises from a removal that a `SET` makes fail, or from two removals of different elements.
-    """
     writes = [command for command in commands if re.match(r"DEL K$|SADD|SREM|HSET |HDEL|.PUSH |ZADD K \d", command)]
-    removals = {command for command in writes if re.match("SREM|HDEL", command)}
-    with_value = [("SET K V", *pair) for pair in pairs_of(command for command in writes if command not in removals)]
-    return [triple for triple in combinations_with_replacement(writes, 3) if len(removals & set(triple)) < 2] + with_value
+    return [*combinations_with_replacement(writes, 3), *(("SET K V", *pair) for pair in pairs_of(writes))]
+
+
+def fits_beside_read(clients, before, triple, end):
+    """Whether two commands fit an order, and the third is a removal that has found nothing.
+
+    Such a removal is a read, and may see one of the two writes before the primary has ordered them.
+    """
+    replies, state = end
+    for at, command in enumerate(triple):
+        if re.match("DEL|SREM|HDEL", command) and replies[at] == 0:
+            others = orders(clients, before, [*triple[:at], "PING", *triple[at + 1:]])
+            if ((*replies[:at], "PONG", *replies[at + 1:]), state) in others:
+                return True
+    return False
 
 
 def small(name):
@@ -223,16 +231,20 @@ def check_creations(clients, names, run):
 
 
 def check_pairs(clients, types, what, pairs, run, expiries=("", EXPIRE_NOW)):
-    wrong = total = 0
+    wrong = early = total = 0
     for existing, commands in types:
         for pair, before in product(pairs(OF_ANY_TYPE + commands), ["DEL K", *(existing + expiry for expiry in expiries)]):
             right = orders(clients, before, pair)
             for end, times in Counter(run(before, pair)).items():
                 total += times
-                if end not in right:
+                if end in right:
+                    continue
+                if len(pair) > 2 and fits_beside_read(clients, before, pair, end):
+                    early += times
+                else:
                     wrong += times
                     print(f"{times} times: {before:.20} ... {before[-20:]}; {' | '.join(pair)}: {end!s:.200}", flush=True)
-    print(f"{wrong} of {total} {what} fit no order")
+    print(f"{wrong} of {total} {what} fit no order" + (f"; {early} more only without a removal that found nothing" if early else ""))
     return wrong
 
 
