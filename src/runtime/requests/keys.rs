@@ -13,6 +13,7 @@ use netdb_node::request::{
 
 use super::system::SystemData;
 use super::{Requests, Submitted, failure};
+use crate::system::pace::Pace;
 use crate::views::ScanPage;
 
 /// Fewest names per request to a partition. Fewer would cost more round trips than they save.
@@ -139,11 +140,12 @@ impl Requests<'_> {
 
     /// Number of keys of a namespace that have a value.
     pub async fn key_count(self, namespace: Namespace) -> Result<u64, RequestError> {
-        let asked: Vec<_> = self
-            .keyspace()
-            .all()
-            .map(|partition| self.ask(NamespaceRequest::Count.at(partition, namespace)))
-            .collect();
+        // A count takes milliseconds in a partition with many expired keys.
+        let (mut asked, mut pace) = (Vec::new(), Pace::begin());
+        for partition in self.keyspace().all() {
+            pace.step().await;
+            asked.push(self.ask(NamespaceRequest::Count.at(partition, namespace)));
+        }
         let mut keys = 0_u64;
         for asked in asked {
             keys = match asked.wait().await {
