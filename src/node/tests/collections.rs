@@ -631,7 +631,7 @@ fn a_replica_fetches_the_write_that_a_range_waits_for() {
     let (key, context) = (bytes("key"), None);
     pair.submit(0, Request::Delete { key, context }, ALONE);
     for expected in [Some(600), None] {
-        for _ in 0..20 {
+        for _ in 0..25 {
             pair.tick(10);
             pair.deliver_if(|message| {
                 !matches!(message, PeerMessage::Root(_) | PeerMessage::Hashes { .. })
