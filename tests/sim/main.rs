@@ -94,7 +94,7 @@ const RARE_SEEDS: [(&str, &[u64]); 4] = [
     ("storm", &[21, 33, 78, 381]),
     ("resharding", &[7, 8]),
     ("queues on 3", &[3, 4, 38]),
-    ("queues on 5", &[3, 12]),
+    ("queues on 5", &[3, 12, 20]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.

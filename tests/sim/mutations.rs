@@ -40,9 +40,9 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::FullSyncRowsBeforeEnd, 16),
     (InjectedFault::DeltaSplitsKey, 3),
     (InjectedFault::TakeOverSumsTooEarly, 43),
-    (InjectedFault::WriteMissesArrivingRows, 1),
+    (InjectedFault::WriteMissesArrivingRows, 20),
     (InjectedFault::DeleteClaimsUnseenWrites, 450),
-    (InjectedFault::DeleteRangeTooEarly, 49),
+    (InjectedFault::DeleteRangeTooEarly, 4),
 ];
 
 /// A mutation that the simulator need not catch.

@@ -73,7 +73,7 @@ fn a_push_does_not_wait_for_a_primary_that_reaches_no_other_owner() {
 #[test]
 fn new_owners_must_wait_for_the_earlier_ones() {
     let [_, broken] = with(InjectedFault::ForgetFormerOwners, Profile::pools());
-    assert!(is_seen(&broken, 43, INVARIANT));
+    assert!(is_seen(&broken, 202, INVARIANT));
 }
 
 /// The newcomer has founded a cluster of its own, and meets only one of three members, in a split.
