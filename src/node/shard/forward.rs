@@ -352,8 +352,8 @@ impl Forwards {
         self.waiting.values().filter_map(late_owner).collect()
     }
 
-    /// Withdraws the requests that a failed owner has, under a new epoch. The other owners are asked
-    /// whether they have got its writes.
+    /// Withdraws the requests that a failed owner has, under a new epoch. All owners are asked for
+    /// their reports of its writes, because the failed owner may only have lost a stream.
     pub(crate) fn withdraw(&mut self, call: &mut Call<'_>, view: &View, owner: NodeId, epoch: u64) {
         let now = call.now().mono;
         self.epoch = epoch;
@@ -371,9 +371,9 @@ impl Forwards {
             }
             (one.is_withdrawn, self.withdrawn) = (true, now);
             self.draining.insert(one.partition);
-            let others = view.group(one.partition).near().reachable_owners.iter();
-            for other in others.filter(|other| **other != owner && one.epoch.is_some()) {
-                call.send(*other, PeerMessage::Withdrawn(one.attempt(*id)));
+            let owners = view.group(one.partition).near().reachable_owners.iter();
+            for to in owners.filter(|_| one.epoch.is_some()) {
+                call.send(*to, PeerMessage::Withdrawn(one.attempt(*id)));
             }
         }
     }

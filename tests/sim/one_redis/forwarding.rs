@@ -159,6 +159,27 @@ fn an_owner_uses_its_own_copy_of_a_report() {
     play("own-report", sharded(), story).expect("it holds");
 }
 
+/// All reports of a write are lost, and its owner seems to have failed. A second run once answered 0.
+#[test]
+fn an_owner_that_seems_to_have_failed_is_asked_for_its_report() {
+    use PeerMessage::{Forwarded, Lease, Ran, RanFor};
+    let played = play("living-owner", sharded(), |world| {
+        let [owner, .., outsider] = world.warm_up_sharded()?;
+        world.command(outsider, Del)?;
+        world.plan.profile.has_strikes = true;
+        world.net.leak = Some(Leak(Some(owner), |message| {
+            matches!(message, Ran(..) | RanFor(..) | Forwarded(..))
+        }));
+        world.send_to_pool(0, &[(outsider, Add)]);
+        world.pass(20)?;
+        world.net.leak = Some(Leak(Some(owner), |message| matches!(message, Lease(_))));
+        world.pass(1_500)?;
+        assert!(!world.is_pool_client_waiting(0));
+        Ok(())
+    });
+    played.expect("it holds");
+}
+
 /// An owner runs a write, which reaches all but its asker, and dies. Then there is another `leak`.
 fn lose_a_report(world: &mut World, leak: Option<Leak>) -> Played {
     let [owner, second, _, outsider] = world.warm_up_sharded()?;
