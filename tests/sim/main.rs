@@ -93,7 +93,7 @@ const RARE_SEEDS_MAX: u64 = 600;
 const RARE_SEEDS: [(&str, &[u64]); 4] = [
     ("storm", &[21, 33, 78, 381]),
     ("resharding", &[7, 8]),
-    ("queues on 3", &[3, 4, 38]),
+    ("queues on 3", &[3, 4, 14, 38]),
     ("queues on 5", &[3, 12, 20]),
 ];
 

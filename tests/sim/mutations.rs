@@ -42,7 +42,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::TakeOverSumsTooEarly, 43),
     (InjectedFault::WriteMissesArrivingRows, 20),
     (InjectedFault::DeleteClaimsUnseenWrites, 450),
-    (InjectedFault::DeleteRangeTooEarly, 4),
+    (InjectedFault::DeleteRangeTooEarly, 1),
 ];
 
 /// A mutation that the simulator need not catch.
