@@ -24,7 +24,13 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
-from itertools import combinations, combinations_with_replacement, count, permutations, product
+from itertools import (
+    combinations,
+    combinations_with_replacement,
+    count,
+    permutations,
+    product,
+)
 
 from harness.cluster import Cluster
 from harness.processes import new_folder, run_main, wait_until
