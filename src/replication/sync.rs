@@ -4,6 +4,7 @@
 //! once with a peer that has just become reachable, and with a peer for which a push was dropped.
 //! Partitions that differ are *pulled*: the pull of a partition stays with one peer until that peer
 //! has nothing more. Only a few pulls run at once, which bounds the memory on both sides.
+//! The partitions for which clients wait are pulled first.
 //!
 //! A node compares itself with the peers in other regions in turn. It does so less often while the
 //! comparisons find many differences, because under load those are only writes on their way. A
@@ -85,6 +86,8 @@ pub enum Input {
         /// Whether the peer should fetch from this node in return.
         mutual: bool,
     },
+    /// A client waits for this partition.
+    Urgent(PartitionId),
     /// Data for a pull has arrived.
     Progress {
         /// The peer that sent it.
@@ -150,6 +153,8 @@ pub struct Synchronizer {
     /// The pulls from near and from far peers, in their order. Bounded: one per partition and peer.
     queues: [VecDeque<Pull>; 2],
     queued: BTreeSet<(PartitionId, NodeId)>,
+    /// The partitions whose next pull has been moved to the front of its queue.
+    urgent: BTreeSet<PartitionId>,
     active: BTreeMap<PartitionId, Active>,
     tallies: BTreeMap<NodeId, FetchTotals>,
     /// Peers with which this node has been in sync since it started or last lost data. Bounded by
@@ -175,6 +180,7 @@ impl Synchronizer {
             next_far_round: now.mono,
             queues: Default::default(),
             queued: BTreeSet::new(),
+            urgent: BTreeSet::new(),
             active: BTreeMap::new(),
             tallies: BTreeMap::new(),
             even: BTreeSet::new(),
@@ -235,6 +241,7 @@ impl Synchronizer {
             queue.retain(|pull| reachable.contains(&pull.peer));
         }
         self.queued.retain(|(_, peer)| reachable.contains(peer));
+        self.urgent.clear();
         self.active
             .retain(|_, active| reachable.contains(&active.peer));
         self.tallies.retain(|peer, _| reachable.contains(peer));
@@ -249,6 +256,16 @@ impl Synchronizer {
         }
         if self.queued.insert((pull.partition, pull.peer)) {
             self.queues[usize::from(self.far.contains(&pull.peer))].push_back(pull);
+        }
+    }
+
+    /// Moves the waiting pulls of a partition behind those that are urgent already.
+    fn prioritize(&mut self, partition: PartitionId) {
+        if self.queued.iter().any(|(id, _)| *id == partition) && self.urgent.insert(partition) {
+            let can_wait = |pull: &Pull| !self.urgent.contains(&pull.partition);
+            for queue in &mut self.queues {
+                queue.make_contiguous().sort_by_key(can_wait);
+            }
         }
     }
 
@@ -267,6 +284,7 @@ impl Synchronizer {
             && let Some(pull) = queue.pop_front()
         {
             candidates -= 1;
+            self.urgent.remove(&pull.partition);
             let Pull {
                 partition, peer, ..
             } = pull;
@@ -389,6 +407,7 @@ impl Machine for Synchronizer {
                     });
                 }
             }
+            Input::Urgent(partition) => self.prioritize(partition),
             Input::Progress {
                 peer,
                 partition,
@@ -431,5 +450,42 @@ impl Machine for Synchronizer {
 
     fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter::from_fn;
+
+    use rand::SeedableRng;
+
+    use super::*;
+
+    #[test]
+    fn urgent_partitions_are_pulled_first_and_in_the_order_of_their_clients() {
+        let (peer, now) = (NodeId(1), Now::default());
+        let params = SyncParams {
+            pulls_max: 1,
+            ..SyncParams::default()
+        };
+        let mut sync = Synchronizer::new(params, SmallRng::seed_from_u64(0), now);
+        sync.handle(now, Input::Reachable([peer].into()));
+        let differ = Input::Differ {
+            peer,
+            partitions: (0..5).map(PartitionId).collect(),
+            mutual: false,
+        };
+        sync.handle(now, differ);
+        for id in [4, 2, 4, 9] {
+            sync.handle(now, Input::Urgent(PartitionId(id)));
+        }
+        let mut pulled = Vec::new();
+        while let Some(Output::Pull(Pull { partition, .. })) =
+            from_fn(|| sync.poll_output()).find(|output| matches!(output, Output::Pull(_)))
+        {
+            pulled.push(partition.0);
+            sync.handle(now, Input::Done { peer, partition });
+        }
+        assert_eq!(pulled, [0, 4, 2, 1, 3]);
     }
 }
