@@ -100,4 +100,4 @@ pub use waiter::{Requester, Waiter};
 pub use waits::{LATE_AFTER, RESENDING_TRIPS, SLOWEST_BYTES_PER_SECOND, UNAWAITED};
 pub use waits::{QuorumGoal, QuorumResult, QuorumTracker, QuorumWait, Within, extra_time};
 pub use write_gate::Gate;
-pub use write_wait::{Frontier, Lacks, WriteWait};
+pub use write_wait::{BACKLOG_WAIT, Frontier, Lacks, WriteWait};

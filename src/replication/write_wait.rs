@@ -11,6 +11,10 @@ use netdb_core::clock::{Clock, DotSet};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 
+/// How long a request waits for one partition of a backlog, which is being fetched from a reachable peer.
+/// That is enough for hundreds of megabytes.
+pub const BACKLOG_WAIT: Duration = Duration::from_secs(60);
+
 /// Writes, by partition.
 pub type Frontier = Vec<(PartitionId, DotSet)>;
 

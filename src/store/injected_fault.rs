@@ -260,4 +260,6 @@ pub enum InjectedFault {
     OrderUnreviewedWrites,
     /// N134: a primary fetches the writes of a returning member faster than its followers do (R99).
     OutrunFollowers,
+    /// N135: a request that waits for a backlog has the usual timeout (R100).
+    RefuseBesideBacklog,
 }

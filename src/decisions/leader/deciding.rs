@@ -150,14 +150,14 @@ impl Leadership {
             self.refuse(&queued, RequestError::NoSeed { waited });
         }
         let is_old = |queued: &mut QueuedProposal| context.has_passed(queued_max, queued.came);
-        // The removal of a large key ends by itself, and Redis too lets clients wait for it.
-        if !is_stuck
-            && self.parked.iter_mut().any(is_old)
-            && context.replica.any_copy(|copy| copy.rows().is_removing())
-        {
-            self.parked
-                .iter_mut()
-                .for_each(|queued| queued.came = context.awake);
+        // The removal of a large key ends by itself, and Redis too lets clients wait for it. So does a backlog.
+        if !is_stuck && self.parked.iter_mut().any(is_old) {
+            let is_removing = context.replica.any_copy(|copy| copy.rows().is_removing());
+            for queued in &mut self.parked {
+                if is_removing || self.gathering.is_fetching_from(context, queued.ticket.node) {
+                    queued.came = context.awake;
+                }
+            }
         }
         let mut busy: Vec<_> = self.parked.extract_if(.., is_old).collect();
         let is_long = |of: &RunningTurn| context.has_passed(DECISION_WAIT + of.earned, of.began);

@@ -9,7 +9,8 @@ use netdb_core::clock::{Clock, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::ConsistencyLevel::{All, LocalQuorum, One, Quorum, StrictQuorum};
-use netdb_replication::{ConsistencyLevel, GroupId, WithinGroup, WriteWait};
+use netdb_replication::{BACKLOG_WAIT, ConsistencyLevel, GroupId, WithinGroup, WriteWait};
+use netdb_store::InjectedFault;
 
 use super::Mandate;
 use crate::context::{StepContext, decided_in};
@@ -27,6 +28,8 @@ const FOUNDER_WAIT: Duration = Duration::from_secs(10);
 /// A member whose writes the primary may lack.
 struct Ungathered {
     since: Instant,
+    /// When the writes of a partition were last completed, or else `since`.
+    advanced: Instant,
     asked: Option<Instant>,
     /// None until the member has sent its clocks.
     wait: Option<WriteWait>,
@@ -71,6 +74,13 @@ impl Gathering {
         self.open.values().any(is_long) && self.gathered.len() >= context.owners.size() / 2
     }
 
+    /// Whether the primary is still fetching the writes that a member had when it became reachable.
+    pub(crate) fn is_fetching_from(&self, context: &StepContext<'_>, member: NodeId) -> bool {
+        (self.open.get(&member))
+            .is_some_and(|of| of.wait.is_some() && !context.has_passed(BACKLOG_WAIT, of.advanced))
+            && !context.breaks(InjectedFault::RefuseBesideBacklog)
+    }
+
     /// Whether writes of decisions are still being fetched.
     pub(crate) fn lacks_decisions(&self, context: &StepContext<'_>) -> bool {
         self.open.values().any(|open| open.has_decisions(context))
@@ -103,6 +113,7 @@ impl Gathering {
             if !self.gathered.contains(id) {
                 self.open.entry(*id).or_insert(Ungathered {
                     since: context.awake,
+                    advanced: context.awake,
                     asked: None,
                     wait: None,
                 });
@@ -110,11 +121,15 @@ impl Gathering {
         }
         for (id, open) in &mut self.open {
             if let Some(wait) = open.wait.as_mut().filter(|_| is_applied) {
+                let lacked = wait.lacking().len();
                 if context.has_reached(wait) {
                     self.gathered.insert(*id);
                     self.ever.insert(*id);
                 }
                 context.fetch_late(wait, Duration::ZERO, &[*id]);
+                if wait.lacking().len() < lacked {
+                    open.advanced = context.awake;
+                }
             } else if open.wait.is_none()
                 && open
                     .asked

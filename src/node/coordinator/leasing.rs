@@ -10,9 +10,9 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
-    Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LATE_AFTER, LeaseAnswer,
-    LeaseMessage, LeaseRequest, Note, Ordered, OrderedGuard, OwnerSets, Rank, Reply, ReplyTo,
-    Request, RequestError, SnapshotProgress, View, WriteWait,
+    BACKLOG_WAIT, Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LATE_AFTER,
+    LeaseAnswer, LeaseMessage, LeaseRequest, Note, Ordered, OrderedGuard, OwnerSets, Rank, Reply,
+    ReplyTo, Request, RequestError, SnapshotProgress, View, WriteWait,
 };
 use netdb_store::{Authorship, InjectedFault, Partition};
 
@@ -336,9 +336,24 @@ impl Coordinator {
         for (giver, lacking) in asked.into_iter().flatten() {
             if !lacking.is_empty() && self.copies.current_view().reachable.contains(&giver) {
                 self.anti_entropy.differ(call, giver, lacking, false);
+                self.fetch_held_first(call);
             }
         }
         self.follow_leases(call);
+    }
+
+    /// Lets the partitions of held requests go before the others in which the copies are far behind.
+    fn fetch_held_first(&self, call: &mut Call<'_>) {
+        if self.held_count.load(Ordering::SeqCst) == 0 {
+            return;
+        }
+        let mut held = BTreeSet::new();
+        for shard in self.copies.each_shard() {
+            held.extend(shard.held.queues().map(|(id, _)| id));
+        }
+        for id in held.into_iter().filter(|id| self.is_far_behind(*id)) {
+            self.anti_entropy.handle(call, Input::Urgent(id));
+        }
     }
 
     /// The leases or the view have changed: ends the waits that are over, and announces isolation.
@@ -460,17 +475,25 @@ impl Coordinator {
                 && expects_first_run(view, Some(copy), first.withdrawn.as_deref());
             return (has_room && !awaits_first_run).then_some(Fate::Runs);
         }
+        // After a split, the copy here and its source may each lack a backlog that the request needs (R100).
+        let awaits_backlog =
+            leases.source(id).is_some() && !leases.breaks(InjectedFault::RefuseBesideBacklog);
+        let (held_max, lacking_max) = if awaits_backlog {
+            (BACKLOG_WAIT, BACKLOG_WAIT)
+        } else {
+            (HELD_FOR_MAX, LACKING_MAX)
+        };
         // The source of a request that has come back is asked again only after a pause.
         let has_paused = now.since(first.required.since()) >= PASSED_ON_AFTER;
-        let is_due = !first.was_forwarded || has_required && has_paused && waited < HELD_FOR_MAX;
+        let is_due = !first.was_forwarded || has_required && has_paused && waited < held_max;
         if is_due
             && (has_required || !leases.breaks(InjectedFault::AwaitOwnCopy))
             && let Some(fate) = self.fate_if_far_behind(now, view, &mut shard.forwards, id, first)
         {
             Some(fate)
         } else if has_required {
-            (waited >= HELD_FOR_MAX).then_some(Fate::Fails)
-        } else if age < LACKING_MAX {
+            (waited >= held_max).then_some(Fate::Fails)
+        } else if age < lacking_max {
             has_paused.then_some(Fate::PassesOn)
         } else {
             has_paused.then_some(Fate::GivesUpWrites)

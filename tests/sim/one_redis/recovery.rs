@@ -374,6 +374,25 @@ fn a_primary_must_not_fetch_a_backlog_faster_than_its_followers() {
     });
 }
 
+/// The merge takes twice as long as a command usually waits. Such commands once got `BUSY` and `NOTREADY`.
+#[test]
+fn the_commands_of_a_returning_node_must_wait_for_the_merge() {
+    for command in [Get, Set(2), Incr] {
+        let mut profile = with_slow_fetches(quiet());
+        profile.sync_rate = NonZeroU64::new(profile.sync_rate.get() / 3).expect("above zero");
+        let profiles = with(InjectedFault::RefuseBesideBacklog, profile);
+        notices(PROMPT, profiles, |world| {
+            let [_, second, node] = world.warm_up()?;
+            world.write_in_isolation(&[node, second], &world.neighbour_key())?;
+            world.pass(3_000)?;
+            let succeeded = world.pool.succeeded;
+            world.send_to_pool(0, &[(node, command)]);
+            world.pass(55_000)?;
+            world.demand(PROMPT, world.pool.succeeded > succeeded)
+        });
+    }
+}
+
 /// No copy has both the backlog of the returning node and the writes of the majority, so a read that had to
 /// find both once got an error.
 #[test]

@@ -107,6 +107,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::HideElements
         | InjectedFault::OrderUnreviewedWrites
         | InjectedFault::OutrunFollowers
+        | InjectedFault::RefuseBesideBacklog
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
