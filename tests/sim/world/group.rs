@@ -180,6 +180,10 @@ impl World {
                 self.jobs.note_split();
             }
         }
+        // An election may end with the same primary, and within the time of one command.
+        if matches!(note, GroupNote::Primary { .. }) {
+            self.see_failover();
+        }
         // An old report of a voter may cause any handover, but real streams deliver none.
         if matches!(note, GroupNote::HandsOver { .. })
             && self.plan.profile.duplication + self.plan.profile.straggling == 0.0
