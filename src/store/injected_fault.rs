@@ -262,4 +262,6 @@ pub enum InjectedFault {
     OutrunFollowers,
     /// N135: a request that waits for a backlog has the usual timeout (R100).
     RefuseBesideBacklog,
+    /// N136: an owner whose copy is not current passes a request to another region (R101).
+    AskFarWithoutLease,
 }

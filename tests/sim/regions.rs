@@ -6,7 +6,7 @@ use bytes::Bytes;
 use netdb_core::consistency::{Consistency, ConsistencyLevel};
 use netdb_core::placement::{SplitRule, VoterRegions};
 use netdb_node::replication::{
-    Call, Change, Effect, PeerMessage, Reply, Request, WithinGroup, bundled,
+    Call, Change, Effect, PeerMessage, PrimaryMessage, Reply, Request, WithinGroup, bundled,
 };
 use netdb_store::InjectedFault;
 
@@ -211,6 +211,41 @@ fn a_far_decision_is_not_acknowledged_before_its_region_has_it() {
         ..sharded(regions(Home, 80))
     };
     play("far-decision", profile, story).expect("it holds");
+}
+
+/// The reader waits for a far write that a message has announced, and its only neighbour is cut off.
+#[test]
+fn an_owner_without_a_lease_must_not_ask_another_region() {
+    let profile = Profile {
+        nodes: 6,
+        members: 6,
+        ..regions(Spread, 80)
+    };
+    let profiles = with(InjectedFault::AskFarWithoutLease, profile);
+    notices("replies_are_those_of_one_redis", profiles, |world| {
+        let (far, near) = (
+            world.plan.profile.nodes_in(0)[0],
+            world.plan.profile.nodes_in(1),
+        );
+        let (writer, reader) = (near[0], near[1]);
+        world.add_pool_client(writer, false, 0);
+        world.pass(2_000)?;
+        world.command(writer, Command::Set(1))?;
+        world.command(reader, Command::Get)?;
+        world.pass(500)?;
+        world.cut_off(writer);
+        world.command(writer, Command::Set(2))?;
+        world.net.leak = Some(Leak(Some(reader), PeerMessage::is_kept));
+        let key = String::from_utf8_lossy(&world.neighbour_key()).into_owned();
+        let (reply, _) = world.request(far, put(&key), LocalQuorum)?;
+        let id = world.data(far).keyspace().partition_of(key.as_bytes());
+        let writes = vec![(id, reply.dot().into_iter().collect())];
+        let from = world.nodes[far].id;
+        world.with_data(reader, |data, now, effects| {
+            data.receive(now, from, PrimaryMessage::Preceding(writes).into(), effects);
+        });
+        world.command(reader, Command::Get).map(drop)
+    });
 }
 
 /// Requests once named only the writes before a gap, so the primary decided without the later ones.

@@ -227,9 +227,15 @@ impl Coordinator {
             let dots = task.view.made_in_region(copy.clock(), wanted);
             shard.forwards.required().add(id, &dots, None, false);
         }
+        let leases = self.copies.leases();
+        let stays_near = shard.serves(task.view, id)
+            && self.needs_lease(task, &request)
+            && !leases.is_current(Some(id), task.arrived)
+            && !leases.breaks(InjectedFault::AskFarWithoutLease);
         let route = Route {
             untorn,
             better,
+            stays_near,
             ..route(shard, task.view, id, true)
         };
         shard.forwards.send(task, route, request, Role::Any)
@@ -583,5 +589,6 @@ fn route<'a>(shard: &Shard, view: &'a View, id: PartitionId, is_behind: bool) ->
         is_behind,
         untorn: None,
         better: None,
+        stays_near: false,
     }
 }

@@ -155,21 +155,22 @@ impl Forwards {
         if to.is_none() || request.is_write() && may_be_overtaken || request.rewrites() {
             task.call.push(Effect::Queued);
         }
-        self.begin(task, to, request, role, false)
+        self.begin(task, to, request, role, Some(route))
     }
 
     /// Asks only this owner.
     pub(crate) fn send_to(&mut self, task: &mut Task<'_>, to: NodeId, request: Request) -> Outcome {
-        self.begin(task, Some(to), request, Role::Any, true)
+        self.begin(task, Some(to), request, Role::Any, None)
     }
 
+    /// Without a `route`, only the owner `to` can answer.
     fn begin(
         &mut self,
         task: &mut Task<'_>,
         to: Option<NodeId>,
         request: Request,
         role: Role,
-        is_personal: bool,
+        route: Option<Route<'_>>,
     ) -> Outcome {
         if self.waiting.len() >= WAITING_MAX {
             return Err(RequestError::Busy { limit: WAITING_MAX });
@@ -189,7 +190,8 @@ impl Forwards {
                 to,
                 tried: Vec::new(),
                 is_clearing: false,
-                is_personal,
+                is_personal: route.is_none(),
+                stays_near: route.is_some_and(|route| route.stays_near),
                 arrived: task.arrived,
                 since: task.call.now().mono,
                 after: DotSet::new(),
@@ -598,8 +600,10 @@ impl Forwards {
             } else {
                 BTreeSet::new()
             };
-            let usable =
-                untried.filter(|id| !self.leases.avoids(partition, *id) && !late.contains(id));
+            let stays_near = sent.map_or(route.stays_near, |sent| sent.stays_near);
+            let usable = untried
+                .filter(|id| !self.leases.avoids(partition, *id) && !late.contains(id))
+                .filter(|id| !stays_near || !self.choice.far.contains(id));
             let must_stay = |id| {
                 route.better == Some(id) || self.waiting_of(partition).any(|one| one.to == Some(id))
             };

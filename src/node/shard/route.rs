@@ -55,6 +55,8 @@ pub(crate) struct PendingForward {
     pub(crate) is_clearing: bool,
     /// Whether only the owner `to` can answer, so that no other is tried.
     pub(crate) is_personal: bool,
+    /// [`Route::stays_near`] at the time when this node passed the request on.
+    pub(crate) stays_near: bool,
     pub(crate) arrived: Instant,
     pub(crate) since: Instant,
     /// The required writes that the request names.
@@ -182,6 +184,8 @@ pub(crate) struct Route<'a> {
     pub(crate) untorn: Option<NodeId>,
     /// The owner that is to get the request first, even if it has failed lately.
     pub(crate) better: Option<NodeId>,
+    /// Whether only owners in this region may get the request, because the copy here is not current (R101).
+    pub(crate) stays_near: bool,
 }
 
 impl Route<'_> {

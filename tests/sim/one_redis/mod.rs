@@ -155,7 +155,7 @@ fn rows_are_lost(node: usize) -> Option<Leak> {
 
 impl World {
     /// The first client of the pool sends a command, and waits for its reply. Returns how long that took.
-    fn command(&mut self, node: usize, command: Command) -> Result<Duration, crate::Failure> {
+    pub fn command(&mut self, node: usize, command: Command) -> Result<Duration, crate::Failure> {
         let began = self.now;
         self.send_to_pool(0, &[(node, command)]);
         while self.is_pool_client_waiting(0) {
@@ -189,7 +189,7 @@ impl World {
     }
 
     /// Another key in the partition of the client's key.
-    fn neighbour_key(&self) -> Bytes {
+    pub fn neighbour_key(&self) -> Bytes {
         let partition = |key: &Bytes| self.plan.profile.keyspace().partition_of(key);
         let mut keys = (0..10_000).map(|n| Bytes::from(n.to_string()));
         keys.find(|key| partition(key) == partition(&self.pool_key(0)))

@@ -108,6 +108,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::OrderUnreviewedWrites
         | InjectedFault::OutrunFollowers
         | InjectedFault::RefuseBesideBacklog
+        | InjectedFault::AskFarWithoutLease
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
