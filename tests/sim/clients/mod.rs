@@ -234,9 +234,10 @@ impl World {
         }
     }
 
-    /// Whether a write may take effect now. It may do so again only if it was forwarded (PROTOCOL R58).
-    pub fn may_run(&mut self, op: usize) -> bool {
-        let is_forwarded = self.underway.values().any(|forwarded| *forwarded == op);
+    /// Whether a write may take effect now. It may do so again only if its request was forwarded (PROTOCOL
+    /// R58). A request of several keys has the number of its `first` operation.
+    pub fn may_run(&mut self, op: usize, first: usize) -> bool {
+        let is_forwarded = self.underway.values().any(|forwarded| *forwarded == first);
         let record = &mut self.history.records[op];
         record.is_repeated = record.dot.is_some();
         !record.is_repeated || is_forwarded
@@ -259,7 +260,7 @@ impl World {
         if after.own.n == before.own.n || self.decided.contains(&after.own) {
             return;
         }
-        if after.own.n != before.own.n + 1 || !self.may_run(op) {
+        if after.own.n != before.own.n + 1 || !self.may_run(op, op) {
             let what = format!("{:?}, and before {:?}", after.own, before.own);
             self.fail("one_write_issues_one_dot", what);
         }

@@ -113,7 +113,8 @@ impl World {
         let there: Vec<_> = there.cloned().collect();
         let is_range = after.is_removing && !before.is_removing;
         let issued = if is_range { 1 } else { there.len() as u64 };
-        if after.own.n != before.own.n + issued || !self.may_run(ops.start) {
+        let may_run = ops.clone().all(|op| self.may_run(op, ops.start));
+        if after.own.n != before.own.n + issued || !may_run {
             let what = format!("{:?}, and before {:?}", after.own, before.own);
             return self.fail("one_write_issues_one_dot", what);
         }
