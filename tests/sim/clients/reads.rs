@@ -32,6 +32,10 @@ impl World {
         let (shown, included) = match reply {
             Reply::Value(Some(value)) => {
                 let value = decode(value);
+                // The value of a write that has run twice does not tell which run is shown.
+                if (self.history.records.get(value as usize)).is_some_and(|of| of.is_repeated) {
+                    return;
+                }
                 let is_it = |dot: &&Dot| {
                     let issue = &self.ghost.issued[dot];
                     issue.key == key
