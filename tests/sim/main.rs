@@ -523,16 +523,31 @@ fn a_member_that_was_stopping_is_asked_again() {
     hold("streams", &Profile::streams(None), [1044, 1505]);
 }
 
-/// With one primary at a time, a reader must miss no entry on any copy.
-#[test]
-fn streams_under_a_majority_then_calm() {
-    let profile = Profile {
+fn streams_under_a_majority() -> Profile {
+    Profile {
         jobs: 4,
         ledger_uses: 1,
         stream_uses: 400,
         ..Profile::decisions(3)
-    };
+    }
+}
+
+/// With one primary at a time, a reader must miss no entry on any copy.
+#[test]
+fn streams_under_a_majority_then_calm() {
+    let profile = streams_under_a_majority();
     hold("streams under a majority", &profile, seeds(STREAMS_SEEDS));
+}
+
+/// One of two voters admits a third, and then loses that part of its log. The first two once founded a new
+/// group while the third was down, and delivered an entry again.
+#[test]
+fn too_few_voters_found_no_group_without_the_other_owners() {
+    hold(
+        "streams under a majority",
+        &streams_under_a_majority(),
+        [872],
+    );
 }
 
 #[test]

@@ -19,6 +19,7 @@ use netdb_store::InjectedFault;
 use super::standings::FRESH;
 use super::{GroupSeat, RaftGroup, SplitState};
 use crate::context::{DECISION_WAIT, StepContext};
+use crate::electorate::voter_count;
 use crate::log::{GroupRaft, batches_after};
 
 /// How long one side of a split waits for the other members before it founds its own group.
@@ -208,9 +209,10 @@ impl RaftGroup {
         }
         let is_there = |id: &NodeId| *id == context.me || context.reaches(*id);
         let voters = &seat.raft.voters().nodes;
-        // Voters without a log may have handed the partition to new owners, so those owners must be
-        // reachable too.
-        let has_owners = context.is_whole || context.owners.owners.iter().all(is_there);
+        // Voters that have lost their logs may have admitted a voter that was lacking, or have handed
+        // the partition to new owners. Those owners may have later entries, and must be reachable too.
+        let is_full = context.is_whole && voters.len() >= voter_count(context.view, context.scope);
+        let has_owners = is_full || context.owners.owners.iter().all(is_there);
         if context.view.members.iter().all(is_there) && voters.is_empty()
             || voters.keys().all(is_there) && !voters.is_empty() && has_owners
         {
