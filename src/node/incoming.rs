@@ -390,10 +390,13 @@ impl IncomingRows {
         }
     }
 
-    /// Whether this node orders the overlapping writes that a `writer` makes to a partition.
+    /// Whether this node orders the overlapping writes that a `writer` makes to a partition. A node that
+    /// has not met its cluster yet has no log, and so could remove no losers.
     fn is_referee(&self, id: PartitionId, writer: NodeId) -> bool {
         let view = self.copies.current_view();
-        self.inbox.referee_of(&view, id) == Some(view.me) && !view.is_far(writer)
+        self.inbox.referee_of(&view, id) == Some(view.me)
+            && !view.is_far(writer)
+            && !view.is_alone()
     }
 
     /// Hands the pushes that were taken to the system. If that fails, none of them is confirmed.

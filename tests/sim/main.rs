@@ -619,6 +619,13 @@ fn a_node_that_looks_for_its_seeds_takes_over_no_sums() {
     hold("squall", &Profile::squall(None), [1_454, 1_759]);
 }
 
+/// A node that has lost its disk gets a late push before it has found its cluster. As the referee, it once
+/// drafted a removal that no log could take.
+#[test]
+fn a_node_without_members_is_no_referee() {
+    hold("squall", &Profile::squall(None), [263]);
+}
+
 /// If nodes do not contact lost members again, some clusters stay split. The simulator must detect
 /// that.
 #[test]
