@@ -55,6 +55,14 @@ fn one_of_two_equal_members_founds_a_new_group() {
     );
 }
 
+/// A member sends its clocks to a new primary, and then loses writes that they name. The primary once fetched
+/// those writes for ever, and never handed over to the home.
+#[test]
+fn a_primary_does_not_wait_for_writes_that_a_member_has_lost() {
+    let profile = Profile::squall(None).in_regions();
+    hold("writes in regions", &profile, [1_517]);
+}
+
 /// Three regions without weather, each with three nodes that have all data.
 pub fn regions(voters: VoterRegions, round_trip_ms: u64) -> Profile {
     let round_trip = Duration::from_millis(round_trip_ms);

@@ -36,6 +36,15 @@ struct Ungathered {
 }
 
 impl Ungathered {
+    /// Whether to ask for the member's clocks. If its writes do not come, the member may have lost them since
+    /// its last answer, and so it is asked again.
+    fn is_to_be_asked(&self, context: &StepContext<'_>) -> bool {
+        self.asked.is_none_or(|at| match self.wait {
+            None => context.has_passed(context.beat(), at),
+            Some(_) => context.has_passed(MEMBER_WAIT, at.max(self.advanced)),
+        })
+    }
+
     /// Whether the member is known to have writes of decisions that the copies here lack.
     fn has_decisions(&self, context: &StepContext<'_>) -> bool {
         let mut lacking = self.wait.iter().flat_map(WriteWait::lacking);
@@ -88,8 +97,7 @@ impl Gathering {
 
     pub(crate) fn told(&mut self, from: NodeId, clocks: &[(PartitionId, Clock)]) {
         if let Some(open) = self.open.get_mut(&from) {
-            open.wait
-                .get_or_insert_with(|| WriteWait::for_clocks(open.since, clocks));
+            open.wait = Some(WriteWait::for_clocks(open.since, clocks));
         }
     }
 
@@ -130,11 +138,8 @@ impl Gathering {
                 if wait.lacking().len() < lacked {
                     open.advanced = context.awake;
                 }
-            } else if open.wait.is_none()
-                && open
-                    .asked
-                    .is_none_or(|at| context.has_passed(context.beat(), at))
-            {
+            }
+            if open.is_to_be_asked(context) {
                 open.asked = Some(context.awake);
                 context.send(*id, group, WithinGroup::Gather(term));
             }
