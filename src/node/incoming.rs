@@ -160,7 +160,10 @@ impl IncomingRows {
                 self.flush_pushes(call);
             }
             _ if self.copies.gate().is_closed() => {}
-            EarlyRows::Delta(delta) => self.anti_entropy.take_delta(call, from, delta),
+            EarlyRows::Delta(delta) => {
+                let is_referee = self.is_referee(delta.partition, self.copies.me());
+                self.anti_entropy.take_delta(call, from, delta, is_referee)
+            }
             EarlyRows::FullEnd(end) => self.anti_entropy.take_full_end(call, from, end),
         }
     }

@@ -114,7 +114,13 @@ impl AntiEntropy {
         }
     }
 
-    pub(crate) fn take_delta(&self, call: &mut Call<'_>, from: NodeId, delta: Delta) {
+    pub(crate) fn take_delta(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        delta: Delta,
+        is_referee: bool,
+    ) {
         let id = delta.partition;
         let covered = delta.covers.iter().filter_map(|cover| cover.key.as_ref());
         let rows = Vec::from_iter(
@@ -126,7 +132,10 @@ impl AntiEntropy {
                 .cloned(),
         );
         let pulled = self.merge_into(call, id, Some(&rows), |call, sync, copy| {
-            sync.delta(call, from, copy, delta)
+            let before = is_referee.then(|| copy.clock().clone());
+            let pulled = sync.delta(call, from, copy, delta);
+            before.inspect(|before| copy.await_pushes_since(before));
+            pulled
         });
         self.pulled(call, from, id, pulled.flatten());
     }

@@ -85,12 +85,8 @@ impl Partition {
             .collect();
         let batch = self.rows.step(rows, &[], advance)?;
         self.rows.commit(batch)?;
-        let fetched = Vec::from_iter(logged.iter().map(|(dot, _)| *dot));
         self.log.insert_all(&self.rows, logged);
         self.log.include(included);
-        for dot in fetched {
-            self.log.set_awaits_push(dot, true);
-        }
         let versions = delta.rows.iter().map(|(_, row)| &row.versions);
         self.learn(versions, conflicts, wall_ms);
         Ok(Applied::New)

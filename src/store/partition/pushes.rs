@@ -10,6 +10,7 @@ use crate::InjectedFault;
 use crate::engine::Batch;
 use crate::exchange::Push;
 use crate::{Refusal, StoreError};
+use netdb_core::clock::Clock;
 use netdb_core::placement::PartitionId;
 
 /// The most pushes in one step, because a step holds each row in memory twice.
@@ -158,12 +159,18 @@ impl Partition {
         self.learn([&push.versions], merged.conflicts, wall_ms);
     }
 
+    /// Lets the writes that were fetched since the clock was `before` be ordered when their pushes arrive.
+    /// Only the referee may ask for that: a later referee would order a write a second time.
+    pub fn await_pushes_since(&self, before: &Clock) {
+        self.log.await_pushes(&self.rows.clock().minus(before));
+    }
+
     /// Notes the arrival of a push that is about to be applied.
     pub fn note_arrival(&self, push: &Push) -> PushArrival {
         let is_known = self.rows.clock().contains(push.dot);
         if is_known {
             let mut frontier = Vec::from_iter(self.log.frontier(&push.key));
-            if !self.log.set_awaits_push(push.dot, false)
+            if !self.log.take_awaited_push(push.dot)
                 || !frontier.contains(&push.dot)
                 || self.breaks(InjectedFault::SkipFetchedWrites)
             {

@@ -108,6 +108,13 @@ fn a_primary_hands_over_only_to_a_voter_that_it_reaches() {
     hold("pools", &Profile::pools(), [15]);
 }
 
+/// A follower fetches a `DEL`, becomes the primary, and then gets the push of that `DEL`. It once ordered the
+/// deletion a second time, and removed a later value.
+#[test]
+fn a_new_referee_does_not_order_a_write_again() {
+    hold("pools", &Profile::pools(), [698]);
+}
+
 /// Three nodes whose every reply is checked, and whose links outlast a short pause.
 fn with_strikes() -> Profile {
     Profile {

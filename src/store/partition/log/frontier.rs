@@ -40,7 +40,7 @@
 //! contains the dot (`check::check_delta`), which by S4 is the same fact. So a mistake here costs a
 //! refused delta, not a lost write.
 
-use netdb_core::clock::Dot;
+use netdb_core::clock::{Dot, DotSet};
 
 use super::DotLog;
 use super::line::LoggedWrite;
@@ -89,10 +89,17 @@ impl DotLog {
         (push.context.iter()).any(|(actor, n)| n < self.floor.get(actor))
     }
 
-    /// Sets whether the push of a logged write is still expected. Returns the previous setting.
-    pub(crate) fn set_awaits_push(&self, dot: Dot, awaits: bool) -> bool {
-        self.row(dot)
-            .is_some_and(|row| row.awaits_push().replace(awaits))
+    /// Notes that the pushes of these logged writes are still expected.
+    pub(crate) fn await_pushes(&self, dots: &DotSet) {
+        for (actor, start, last) in dots.runs() {
+            let rows = (self.rows.get(&actor).into_iter()).flat_map(|line| line.range(start, last));
+            rows.for_each(|row| row.awaits_push().set(true));
+        }
+    }
+
+    /// Notes that the push of a logged write has arrived. Returns whether that push was expected.
+    pub(crate) fn take_awaited_push(&self, dot: Dot) -> bool {
+        self.row(dot).is_some_and(|row| row.awaits_push().take())
     }
 
     fn row(&self, dot: Dot) -> Option<&LoggedWrite> {
