@@ -224,7 +224,11 @@ impl Coordinator {
         if let Some(copy) = shard.partitions.get(&id) {
             let names_region = task.view.has_regions() && task.group().is_owner;
             let wanted = |actor| names_region || actor == copy.actor();
-            let dots = task.view.made_in_region(copy.clock(), wanted);
+            let mut dots = task.view.made_in_region(copy.clock(), wanted);
+            // A far owner may also lack decisions whose replies this region has got.
+            if untorn.is_some_and(|owner| task.view.is_far(owner)) {
+                dots.join(&task.view.decided(copy.clock()));
+            }
             shard.forwards.required().add(id, &dots, None, false);
         }
         let leases = self.copies.leases();

@@ -47,14 +47,14 @@ impl View {
     /// The writes in a clock that members of this region have made, under the actors that are `wanted`.
     /// Writes after a gap count too: the missing write may be the only one that was not acknowledged.
     pub fn made_in_region(&self, clock: &Clock, wanted: impl Fn(ActorId) -> bool) -> DotSet {
-        let mut dots = DotSet::new();
-        for (actor, entry) in clock.entries() {
-            let is_near = || !self.may_be_group(actor.node) && !self.is_far(actor.node);
-            if wanted(actor) && !entry.is_closed() && is_near() {
-                dots.insert_runs(actor, &entry.minus(&Entry::default()));
-            }
-        }
-        dots
+        dots_of(clock, |actor| {
+            wanted(actor) && !self.may_be_group(actor.node) && !self.is_far(actor.node)
+        })
+    }
+
+    /// The writes of decisions in a clock.
+    pub fn decided(&self, clock: &Clock) -> DotSet {
+        dots_of(clock, |actor| self.may_be_group(actor.node))
     }
 
     /// The members of other regions.
@@ -134,4 +134,15 @@ impl View {
         }
         relays
     }
+}
+
+/// The dots that a clock has of the `wanted` actors, without those of closed actors.
+fn dots_of(clock: &Clock, wanted: impl Fn(ActorId) -> bool) -> DotSet {
+    let mut dots = DotSet::new();
+    for (actor, entry) in clock.entries() {
+        if !entry.is_closed() && wanted(actor) {
+            dots.insert_runs(actor, &entry.minus(&Entry::default()));
+        }
+    }
+    dots
 }

@@ -148,6 +148,12 @@ fn a_write_that_a_far_owner_has_made_is_visible_where_it_was_asked() {
     hold("pools in regions", &pools_in_regions(), [13_143]);
 }
 
+/// The primary's copy is torn, and it passes a read to a far owner that lacks the primary's last decision.
+#[test]
+fn a_far_owner_that_answers_for_a_torn_copy_has_its_decisions() {
+    hold("pools in regions", &pools_in_regions(), [953]);
+}
+
 /// Late reports of a voter once made two primaries hand over to each other again and again.
 #[test]
 fn a_report_of_an_earlier_term_moves_no_primary() {
