@@ -103,8 +103,9 @@ impl World {
     pub fn note_removed(&mut self, ops: Range<usize>, node: usize, before: &Coordinator) {
         let key = self.history.records[ops.start].operation.key;
         let after = self.coordinator(node, key);
-        for op in ops.clone() {
-            self.history.records[op].served = Some(after.own.actor);
+        let records = &mut self.history.records[ops.clone()];
+        for record in records.iter_mut().filter(|record| record.dot.is_none()) {
+            record.served = Some(after.own.actor);
         }
         if after.own.n == before.own.n {
             return;
