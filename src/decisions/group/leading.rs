@@ -35,10 +35,6 @@ const FORMING_MAX: Duration = Duration::from_secs(2);
 /// not all come up at the same moment.
 const OFFER_STANDS: Duration = Duration::from_secs(1);
 
-/// For so long a new primary does not hand over to a voter that is only preferred. That voter has as a rule
-/// just failed and may fail again, and overlapping writes have no referee during an election.
-const HOLD_DOWN: Duration = Duration::from_secs(2);
-
 /// A voter that is away for so long is replaced, if another owner can vote. Most restarts are quicker.
 const LONG_GONE: Duration = Duration::from_secs(10);
 
@@ -64,10 +60,7 @@ impl GroupSeat {
         }
         if term.is_some() && self.lead.is_none() {
             self.lead = Some(Leadership::new(context, self.id, &self.raft));
-            self.duties = PrimaryDuties {
-                elected: context.awake,
-                ..PrimaryDuties::default()
-            };
+            self.duties = Default::default();
         }
     }
 
@@ -331,7 +324,6 @@ fn successor(
         }
         let is_preferred = (!context.is_whole || context.is_way_home(id))
             && context.may_rebalance
-            && context.has_passed(HOLD_DOWN, duties.elected)
             && context.prefers(id, context.me)
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;

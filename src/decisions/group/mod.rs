@@ -139,7 +139,6 @@ pub(crate) struct GroupSeat {
 /// The timers of a primary's duties besides deciding.
 #[derive(Default)]
 struct PrimaryDuties {
-    elected: Instant,
     beaten: Instant,
     alone_since: Option<Instant>,
     /// Whether the primary last told its followers that it is busy.

@@ -554,29 +554,6 @@ fn a_primary_that_keeps_stalling_hands_over() {
     play("stalling-primary", quiet(), story).expect("it holds");
 }
 
-/// The preferred owner of a key dies, and dies again soon after its restart. That costs one election.
-#[test]
-fn a_new_primary_does_not_hand_its_partition_back_at_once() {
-    let story = |world: &mut World| {
-        let [node, _, _, outsider] = world.warm_up_sharded()?;
-        let id = world.data(0).keyspace().partition_of(&world.pool_key(0));
-        let primary = |world: &World| world.data(outsider).decisions().inbox().primary_of(id);
-        world.crash(node, Disk::Kept);
-        world.command(outsider, Incr)?;
-        let second = primary(world);
-        world.step(Fault::Start { node });
-        world.pass(1_500)?;
-        assert_eq!(primary(world), second);
-        world.crash(node, Disk::Kept);
-        world.pass(100)?;
-        world.step(Fault::Start { node });
-        world.pass(4_000)?;
-        assert_eq!(primary(world), Some(world.nodes[node].id));
-        Ok(())
-    };
-    play("hold-down", sharded(), story).expect("it holds");
-}
-
 #[test]
 fn a_script_must_be_visible_before_its_message() {
     let profiles = with(InjectedFault::PublishBeforeVisible, quiet());
