@@ -209,8 +209,8 @@ impl RaftGroup {
         }
         let is_there = |id: &NodeId| *id == context.me || context.reaches(*id);
         let voters = &seat.raft.voters().nodes;
-        // Voters that have lost their logs may have admitted a voter that was lacking, or have handed
-        // the partition to new owners. Those owners may have later entries, and must be reachable too.
+        // The lost entries may have added a voter to a group with too few, or have handed the partition
+        // to new owners. Such an owner may have later entries, and so must be reachable too.
         let is_full = context.is_whole && voters.len() >= voter_count(context.view, context.scope);
         let has_owners = is_full || context.owners.owners.iter().all(is_there);
         if context.view.members.iter().all(is_there) && voters.is_empty()

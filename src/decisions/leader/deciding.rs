@@ -150,7 +150,8 @@ impl Leadership {
             self.refuse(&queued, RequestError::NoSeed { waited });
         }
         let is_old = |queued: &mut QueuedProposal| context.has_passed(queued_max, queued.came);
-        // The removal of a large key ends by itself, and Redis too lets clients wait for it. So does a backlog.
+        // A request does not time out while a large key is removed, or while the primary fetches the writes of
+        // the request's node. Both end by themselves, and Redis too lets clients wait for a removal.
         if !is_stuck && self.parked.iter_mut().any(is_old) {
             let is_removing = context.replica.any_copy(|copy| copy.rows().is_removing());
             for queued in &mut self.parked {
