@@ -20,6 +20,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 sys.path.append(str(HERE.parents[1] / "scripts"))
 from harness.cluster import Cluster
+from harness.install import need
 from harness.ports import free_port
 from harness.processes import WAIT, Process, output_of, run_main
 
@@ -114,6 +115,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("program", type=os.path.abspath, help="the netdb to test")
     program = parser.parse_args().program
+    need("openssl", "npm", "redis-cli", "prometheus-redis-exporter")
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as stack:
         os.chdir(directory)
         story(stack, program)
