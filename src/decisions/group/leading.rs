@@ -35,6 +35,10 @@ const FORMING_MAX: Duration = Duration::from_secs(2);
 /// not all come up at the same moment.
 const OFFER_STANDS: Duration = Duration::from_secs(1);
 
+/// For so long a former primary does not get its role back only because it is preferred. As a rule it has
+/// just failed or lost a link, and may do so again.
+const HOLD_DOWN: Duration = Duration::from_secs(2);
+
 /// A voter that is away for so long is replaced, if another owner can vote. Most restarts are quicker.
 const LONG_GONE: Duration = Duration::from_secs(10);
 
@@ -144,6 +148,7 @@ impl RaftGroup {
         };
         let needs_majority = seat.needs_majority(context.view);
         let is_dismissed = seat.is_dismissed(context);
+        (seat.former_primaries).retain(|_, since| !context.has_passed(HOLD_DOWN, *since));
         let GroupSeat { raft, duties, .. } = seat;
         let Some(lead) = &mut seat.lead else { return };
         duties.alone_since =
@@ -188,6 +193,7 @@ impl RaftGroup {
             &self.standings,
             self.fitness.0,
             is_dismissed,
+            &seat.former_primaries,
         );
         duties
             .trial
@@ -300,6 +306,7 @@ fn successor(
     standings: &Standings,
     fitness: Fitness,
     is_dismissed: bool,
+    former_primaries: &BTreeMap<NodeId, Instant>,
 ) -> Option<(NodeId, HandoverReason)> {
     if context.awake < duties.no_handover_until {
         return None;
@@ -324,6 +331,7 @@ fn successor(
         }
         let is_preferred = (!context.is_whole || context.is_way_home(id))
             && context.may_rebalance
+            && !former_primaries.contains_key(&id)
             && context.prefers(id, context.me)
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;

@@ -123,6 +123,8 @@ pub(crate) struct GroupSeat {
     /// says whether it has reported that there is no primary.
     noted: (u64, Option<NodeId>),
     has_noted_lack: bool,
+    /// The members that have lately ceased to be the primary, and when this node learned of that.
+    former_primaries: BTreeMap<NodeId, Instant>,
     /// A primary that waits for this node's clocks, and its term.
     owes_clocks: Option<(NodeId, u64)>,
     /// Since when a greater group is known, or the end of this one.
@@ -174,6 +176,7 @@ impl GroupSeat {
             election_timer: ElectionTimer::default(),
             noted: (0, None),
             has_noted_lack: false,
+            former_primaries: BTreeMap::new(),
             owes_clocks: None,
             superseded: None,
             has_ended: false,

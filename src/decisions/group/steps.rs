@@ -188,7 +188,11 @@ impl RaftGroup {
         context.inbox.set_primary(context.scope, primary);
         if let Some(node) = primary {
             let is_back = mem::take(&mut seat.has_noted_lack);
-            let is_new = mem::replace(&mut seat.noted, (term, primary)) != (term, primary);
+            let before = mem::replace(&mut seat.noted, (term, primary));
+            let is_new = before != (term, primary);
+            if let Some(former) = before.1.filter(|former| *former != node) {
+                seat.former_primaries.insert(former, context.awake);
+            }
             self.primary_changes += u64::from(is_new && !seat.is_alone);
             if is_new || is_back {
                 context.note(GroupNote::Primary { node, term });

@@ -554,6 +554,25 @@ fn a_primary_that_keeps_stalling_hands_over() {
     play("stalling-primary", quiet(), story).expect("it holds");
 }
 
+/// The preferred owner of a key dies, and starts again at once.
+#[test]
+fn a_former_primary_gets_its_partition_back_only_after_a_while() {
+    let story = |world: &mut World| {
+        let [node, _, _, outsider] = world.warm_up_sharded()?;
+        let id = world.data(0).keyspace().partition_of(&world.pool_key(0));
+        let primary = |world: &World| world.data(outsider).decisions().inbox().primary_of(id);
+        world.crash(node, Disk::Kept);
+        world.command(outsider, Incr)?;
+        world.step(Fault::Start { node });
+        world.pass(1_500)?;
+        assert_ne!(primary(world), Some(world.nodes[node].id));
+        world.pass(2_000)?;
+        assert_eq!(primary(world), Some(world.nodes[node].id));
+        Ok(())
+    };
+    play("hold-down", sharded(), story).expect("it holds");
+}
+
 #[test]
 fn a_script_must_be_visible_before_its_message() {
     let profiles = with(InjectedFault::PublishBeforeVisible, quiet());
