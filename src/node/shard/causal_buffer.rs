@@ -39,8 +39,10 @@ impl CausalBuffer {
         clock: &Clock,
         batch: &mut PushBatch,
     ) {
-        // Pushes that are sent again may come behind newer ones.
+        // Pushes that are sent again may come behind newer ones, or in one batch with their first copy. The
+        // referee would count both copies.
         batch.pushes.sort_by_key(|one| one.push.dot);
+        batch.pushes.dedup_by_key(|one| (one.push.dot, one.id));
         let ready = count_ready(view, clock, &batch.pushes);
         // The other parts of a bundle are being applied now, and a reader must see all parts or none.
         let cannot_wait = |one: &ReceivedPush| {

@@ -847,6 +847,30 @@ fn a_push_that_is_sent_again_must_get_its_first_count() {
     }
 }
 
+/// Two pushes and their repetitions reach the referee in one batch.
+#[test]
+fn a_push_that_comes_twice_in_one_batch_is_counted_once() {
+    let profile = Profile {
+        duplication: 1.0,
+        ..quiet()
+    };
+    let played = play("twice-in-a-batch", profile, |world| {
+        let [primary, node, _] = world.warm_up()?;
+        world.nodes[primary].paused_until = world.now + Duration::from_millis(50);
+        let push = || Push.request(Bytes::from("pool:list"));
+        let requests = [push(), push()].map(|push| world.send_request(node, push, Quorum));
+        for (length, request) in (1..).zip(requests) {
+            let reply = world.await_reply(request)?;
+            assert!(
+                matches!(&reply, Reply::Ordered(of) if of.length == length),
+                "{reply:?}"
+            );
+        }
+        Ok(())
+    });
+    played.expect("it holds");
+}
+
 /// The first pushes of the deletion are lost with their stream.
 #[test]
 fn a_deletion_that_is_sent_again_takes_the_item_of_a_push_that_has_counted_the_list() {
