@@ -67,13 +67,10 @@ impl Handle {
         take: impl Fn(Reply) -> Result<T, RequestError>,
     ) -> Result<Vec<T>, RequestError> {
         let (mut under_way, mut taken) = (UnderWay::default(), Vec::new());
+        let level = self.0.settings().consistency();
+        self.0.requests().await_current_system(None, level).await;
         for request in requests {
-            under_way.add(
-                1,
-                self.0
-                    .requests()
-                    .submit_to_first(self.0.settings().consistency(), request),
-            );
+            under_way.add(1, self.0.requests().submit_to_first(level, request));
             while under_way.is_full()
                 && let Some(reply) = under_way.next().await
             {

@@ -118,11 +118,9 @@ impl Handle {
         consistency: Consistency,
         request: Request,
     ) -> Result<Reply, RequestError> {
-        let submitted = self
-            .0
-            .requests()
-            .submit_to_first(consistency.convert(), request);
-        match submitted.wait().await {
+        let (requests, level) = (self.0.requests(), consistency.convert());
+        requests.await_current_system(None, level).await;
+        match requests.submit_to_first(level, request).wait().await {
             Reply::Failed(error) => Err(error.convert()),
             reply => Ok(reply),
         }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use netdb_core::clock::{Clock, Dot};
 use netdb_core::machine::Instant;
 use netdb_core::object::{key_of, shared_key_of};
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_decisions::{GroupInput, Inbox};
 use netdb_replication::{
     Arrival, Call, Consistency, ConsistencyLevel, Correction, Effect, Overlap, PeerMessage, Reply,
@@ -47,14 +47,15 @@ impl<'a> Refereeing<'a> {
         }
     }
 
-    /// None if another node is the referee.
+    /// None if another node is the referee, and for the system partition, which has none.
     pub(crate) fn of(
         copies: &'a Copies,
         inbox: &'a Inbox,
         view: &'a View,
         id: PartitionId,
     ) -> Option<Self> {
-        (inbox.referee_of(view, id) == Some(view.me)).then(|| Self::new(copies, inbox, view, id))
+        (id != SYSTEM && inbox.referee_of(view, id) == Some(view.me))
+            .then(|| Self::new(copies, inbox, view, id))
     }
 
     /// Prepares for a request of this node's own, which sees the whole copy. Returns whether its writes

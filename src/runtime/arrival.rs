@@ -36,6 +36,18 @@ struct Arrival {
     is_held: bool,
 }
 
+impl Arrival {
+    fn new(changes: &Changes, now: impl FnOnce() -> Instant) -> Self {
+        Self {
+            epoch: changes.begin_epoch(),
+            at: now(),
+            read: BTreeSet::new(),
+            has_written: false,
+            is_held: false,
+        }
+    }
+}
+
 /// What a request does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Access {
@@ -73,13 +85,7 @@ impl SharedArrival {
                     .iter()
                     .any(|id| changes.has_changed_since(*id, arrival.epoch))
         });
-        let arrival = known.get_or_insert_with(|| Arrival {
-            epoch: changes.begin_epoch(),
-            at: now(),
-            read: BTreeSet::new(),
-            has_written: false,
-            is_held: false,
-        });
+        let arrival = known.get_or_insert_with(|| Arrival::new(changes, now));
         if !arrival.is_held {
             arrival.read.clear();
         }
@@ -88,6 +94,17 @@ impl SharedArrival {
             Access::Write => arrival.has_written = true,
         }
         Some(arrival.at)
+    }
+
+    /// The arrival that the next commands share, if they share one.
+    pub(crate) fn known(&self) -> Option<Instant> {
+        self.lock()?.as_ref().map(|arrival| arrival.at)
+    }
+
+    /// Lets the next commands share an arrival, because the node is about to ask what it has missed.
+    pub(crate) fn share(&self, changes: &Changes, now: impl FnOnce() -> Instant) {
+        self.is_in_use.store(true, Release);
+        (self.known.lock()).get_or_insert_with(|| Arrival::new(changes, now));
     }
 
     /// Notes that the last request is held.

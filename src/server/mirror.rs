@@ -3,7 +3,7 @@
 //!
 //! The node reports each key before it changes, and the next reader reads those keys again. So a
 //! change that this node has confirmed to another member is seen by every command that begins
-//! later.
+//! later. A mirror reads the copy as it is; [connections wait](crate::connection) until that is current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +25,9 @@ use crate::mirror_index::{IndexedRecords, RecordFacts};
 /// Most changed names that are remembered between two readings, beyond one for each record. With
 /// more, all records are read again, which costs no more than reading the changed ones.
 const STALE_MAX: usize = 1_000;
+
+/// How long changed records may take to be read. Commands wait meanwhile; a copy here takes microseconds.
+pub(super) const READ_MAX: Duration = Duration::from_secs(1);
 
 /// Records that are read or written at once: a small part of the requests that may wait.
 pub(super) const RECORDS_AT_ONCE: usize = 64;
@@ -95,8 +98,9 @@ pub struct SystemMirror<R> {
     /// Held while records are read again, so that an older reading never replaces a newer one.
     reading: tokio::sync::Mutex<()>,
     notice: Notify,
-    /// How many changes of single records the node has reported.
+    /// How many changes of single records the node has reported, and how many of those are in effect.
     reported: AtomicU64,
+    applied: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -119,6 +123,7 @@ impl<R: SystemRecord> Default for SystemMirror<R> {
             reading: tokio::sync::Mutex::default(),
             notice: Notify::new(),
             reported: AtomicU64::new(0),
+            applied: AtomicU64::new(0),
         }
     }
 }
@@ -145,6 +150,16 @@ impl<R: SystemRecord> SystemMirror<R> {
     /// A number that grows with each change of a record. A reading that begins later has the change.
     pub(super) fn reported(&self) -> u64 {
         self.reported.load(Ordering::SeqCst)
+    }
+
+    /// Notes that the changes up to a [`reported`](Self::reported) number are in effect, or cannot be read.
+    pub(super) fn note_applied(&self, reported: u64) {
+        self.applied.fetch_max(reported, Ordering::SeqCst);
+    }
+
+    /// Whether a change is not in effect yet. The client that has made it may have its reply already.
+    pub(super) fn is_behind(&self) -> bool {
+        self.applied.load(Ordering::SeqCst) < self.reported()
     }
 
     /// Wakes the task in `next_change` although nothing has changed.
@@ -339,7 +354,7 @@ impl<R: SystemRecord> SystemMirror<R> {
 
     /// The names in this node's copy.
     async fn own_names(node: &Handle) -> Result<Vec<Bytes>, RequestError> {
-        Self::names(|request| node.requests().submit(request)).await
+        Self::names(|request| submit_unleased(node, ConsistencyLevel::One, request)).await
     }
 
     /// The names that any of these members has.
@@ -430,13 +445,19 @@ impl<R: SystemRecord> SystemMirror<R> {
     }
 
     fn ask(node: &Handle, read: ConsistencyLevel, name: &[u8]) -> Submitted {
-        let level = Consistency {
-            read,
-            ..node.settings().consistency()
-        };
-        node.requests()
-            .submit_at(level, R::request(Self::key_of(name)))
+        submit_unleased(node, read, R::request(Self::key_of(name)))
     }
+}
+
+/// Begins a read that needs no lease. Each node reads the records once a minute, which must not end its
+/// idleness.
+fn submit_unleased(node: &Handle, read: ConsistencyLevel, request: Request) -> Submitted {
+    let level = Consistency {
+        read,
+        write: ConsistencyLevel::One,
+        ..node.settings().consistency()
+    };
+    node.requests().submit_at(level, request)
 }
 
 /// Whether the cluster keeps no records that this node could reach, as before it has joined.

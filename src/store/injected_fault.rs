@@ -264,4 +264,6 @@ pub enum InjectedFault {
     RefuseBesideBacklog,
     /// N136: an owner whose copy is not current passes a request to another region (R101).
     AskFarWithoutLease,
+    /// N137: the system partition has no leases (R102).
+    LeaveSystemUnleased,
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
-use netdb_core::placement::{PartitionId, SplitRule};
+use netdb_core::placement::{PartitionId, SYSTEM, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
     BACKLOG_WAIT, Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LATE_AFTER,
@@ -225,8 +225,7 @@ impl Coordinator {
         let mut shared = BTreeSet::new();
         let is_shared = |copy: &&Partition| {
             let group = view.group(copy.id());
-            self.copies.keyspace().partitions > copy.id().0
-                && group.owners.contains(&holder)
+            group.owners.contains(&holder)
                 // An incomplete copy confirms writes too, and may be the only giver that has them.
                 && !(copy.rows().is_rebuilding() && self.copies.breaks(InjectedFault::HideIncompleteCopies))
         };
@@ -343,6 +342,7 @@ impl Coordinator {
     }
 
     /// Lets the partitions of held requests go before the others in which the copies are far behind.
+    /// Every command waits for the system partition.
     fn fetch_held_first(&self, call: &mut Call<'_>) {
         if self.held_count.load(Ordering::SeqCst) == 0 {
             return;
@@ -351,7 +351,10 @@ impl Coordinator {
         for shard in self.copies.each_shard() {
             held.extend(shard.held.queues().map(|(id, _)| id));
         }
-        for id in held.into_iter().filter(|id| self.is_far_behind(*id)) {
+        for id in held
+            .into_iter()
+            .filter(|id| *id == SYSTEM || self.is_far_behind(*id))
+        {
             self.anti_entropy.handle(call, Input::Urgent(id));
         }
     }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use netdb_core::machine::Instant;
 use netdb_core::object::{DatabaseOrder, Namespace, SharedOrder, value_row};
 use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
 use netdb_store::{Changes, KeyCounts};
@@ -15,6 +16,12 @@ use netdb_store::{Changes, KeyCounts};
 use super::Copies;
 
 impl Copies {
+    /// Whether a command that has arrived then may rely on the order, and on the rest of the system
+    /// partition. While the gate drops writes, the copy cannot become current, and is used as it is.
+    pub fn is_system_current(&self, arrived: Instant) -> bool {
+        self.leases().is_current(Some(SYSTEM), arrived) || self.gate().has_missed()
+    }
+
     /// The order of the databases. `release` must give up any shard lock that the caller holds; it
     /// is called only if the order has to be read again.
     pub fn database_order(&self, release: impl FnOnce()) -> DatabaseOrder {

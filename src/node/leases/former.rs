@@ -21,7 +21,7 @@ impl FormerOwners {
     /// Notes the owners that a new view replaces.
     pub(super) fn follow(&mut self, before: &View, view: &View) {
         let mut needless = BTreeSet::new();
-        for id in view.placement.keyspace().all() {
+        for id in view.placement.keyspace().all_and_system() {
             let (earlier, present) = (owners_in(before, id), owners_in(view, id));
             if !present.contains(&view.me) || present.len() == 1 {
                 needless.insert(id);

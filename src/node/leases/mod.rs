@@ -15,6 +15,8 @@
 //!
 //! A node that hears no majority is *isolated*: it serves from its copy, and says so.
 //!
+//! The system partition has leases like any other, among all members of a region (R102).
+//!
 //! Only the rates of the clocks must agree. Nothing here reads a copy or holds a request: see
 //! `coordinator::leasing`.
 
@@ -34,7 +36,7 @@ use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Asker, Call, Confirmed, ConsistencyLevel, Effect, LATE_AFTER, LeaseAnswer, LeaseMessage,
     LeaseRequest, Ordered, OwnerSets, Rank, Request, View, WriteWait,
@@ -131,7 +133,7 @@ pub(crate) struct Leases {
 
 impl Leases {
     pub(crate) fn new(options: Options, view: Arc<View>, now: Instant, random: u64) -> Self {
-        let partitions = options.keyspace.all().map(|_| SharedStanding::default());
+        let partitions = (options.keyspace.all_and_system()).map(|_| SharedStanding::default());
         let leases = Self {
             options,
             partitions: partitions.collect(),
@@ -157,15 +159,18 @@ impl Leases {
     fn publish(&self, now: Instant, state: &mut LeaseState) {
         let (mut all_until, mut is_isolated) = (Some(FOREVER), false);
         let mut in_minority = BTreeSet::new();
-        let partitions = self.options.keyspace.all().zip(&self.partitions);
+        let partitions = self.options.keyspace.all_and_system().zip(&self.partitions);
         for ((id, shared), standing) in partitions.zip(state.standings(now)) {
-            in_minority.extend(standing.is_in_minority.then_some(id));
             store(&shared.current_until, encoded(standing.current_until));
             store(&shared.agreed_until, encoded(standing.agreed_until));
             store(&shared.source, standing.source.unwrap_or_default().0);
             (shared.is_isolated).store(standing.is_isolated, Ordering::Release);
             all_until = all_until.min(standing.current_until);
-            is_isolated |= standing.is_isolated;
+            // A node may reach a majority for all its keys, and yet too few of all members.
+            if id != SYSTEM {
+                in_minority.extend(standing.is_in_minority.then_some(id));
+                is_isolated |= standing.is_isolated;
+            }
         }
         state.warnings().set_own(in_minority);
         let congestion = state.late_after(now).saturating_sub(LATE_AFTER);
@@ -231,18 +236,18 @@ impl Leases {
     }
 
     fn of(&self, id: PartitionId) -> Option<&SharedStanding> {
-        self.partitions.get(usize::from(id.0))
+        let is_unleased = id == SYSTEM && self.breaks(InjectedFault::LeaveSystemUnleased);
+        (self.partitions.get(self.options.keyspace.place_of(id)?)).filter(|_| !is_unleased)
     }
 
     /// Whether the copy of a partition, or each copy, has all writes that were acknowledged before a
-    /// request `arrived`. The cluster's own partition has no leases, and always counts. Every node reads
-    /// that partition once a minute, which must not end its idleness.
+    /// request `arrived`. Every node reads the system partition once a minute, which must not end its idleness.
     pub(crate) fn is_current(&self, id: Option<PartitionId>, arrived: Instant) -> bool {
         let until = match id {
             None => Some(&self.all_current_until),
             Some(id) => self.of(id).map(|of| &of.current_until),
         };
-        if until.is_some() && !self.is_used.load(Ordering::Relaxed) {
+        if id != Some(SYSTEM) && !self.is_used.load(Ordering::Relaxed) {
             self.is_used.store(true, Ordering::Relaxed);
         }
         until.is_none_or(|until| micros(arrived) < until.load(Ordering::Acquire))

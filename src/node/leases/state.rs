@@ -50,8 +50,8 @@ pub(super) struct LeaseState {
     options: Options,
     view: Arc<View>,
     process: u64,
-    /// The owners in this region with which this node shares a partition, a waiting write or a forwarded
-    /// request.
+    /// The other members in this region, and any member with which this node shares a waiting write or a
+    /// forwarded request.
     givers: BTreeMap<NodeId, Giver>,
     former_owners: FormerOwners,
     promises: Promises,
@@ -115,7 +115,7 @@ impl LeaseState {
         }
         let mut former = std::mem::take(&mut self.givers);
         self.lacks_links = false;
-        for id in view.placement.keyspace().all() {
+        for id in view.placement.keyspace().all_and_system() {
             let owners = view.group(id).near();
             for peer in owners.owners.iter().filter(|_| owners.is_owner) {
                 let giver = || former.remove(peer).unwrap_or_default();
@@ -201,7 +201,7 @@ impl LeaseState {
             let all = view
                 .placement
                 .keyspace()
-                .all()
+                .all_and_system()
                 .map(|id| view.group(id).near());
             let present =
                 BTreeSet::from_iter(all.filter(|of| of.is_owner).flat_map(|of| &of.owners));
@@ -547,11 +547,11 @@ impl LeaseState {
         self.suspects.all(now).next().is_some()
     }
 
-    /// The standing of each partition of clients' keys. Each answer of a giver calls this, so neighbouring
+    /// The standing of each partition, the system partition last. Each answer of a giver calls this, so neighbouring
     /// partitions with the same owners and circumstances share one computation.
     pub(super) fn standings(&self, now: Instant) -> impl Iterator<Item = Standing> {
         let mut last: Option<(&ReplicaSet, Circumstances, Standing)> = None;
-        let all = self.view.placement.keyspace().all();
+        let all = self.view.placement.keyspace().all_and_system();
         all.zip(self.circumstances(now)).map(move |(id, own)| {
             let owners = self.view.group(id).near();
             let is_alike =
@@ -567,15 +567,16 @@ impl LeaseState {
         })
     }
 
-    /// The circumstances of each partition of clients' keys.
+    /// The circumstances of each partition, the system partition last.
     fn circumstances(&self, now: Instant) -> Vec<Circumstances> {
         let usual = Circumstances {
             is_bound: self.is_bound(now),
             ..Circumstances::default()
         };
-        let mut all = vec![usual; usize::from(self.view.placement.keyspace().partitions)];
+        let keyspace = self.view.placement.keyspace();
+        let mut all = vec![usual; keyspace.all_and_system().count()];
         let mut mark = |id: PartitionId, change: fn(&mut Circumstances)| {
-            if let Some(circumstances) = all.get_mut(usize::from(id.0)) {
+            if let Some(circumstances) = keyspace.place_of(id).and_then(|at| all.get_mut(at)) {
                 change(circumstances);
             }
         };
@@ -642,7 +643,8 @@ impl LeaseState {
         Standing {
             current_until,
             agreed_until: by(needed, &Giver::agreed_until),
-            source: source.filter(|_| current_until < Some(now)),
+            // A node needs the users and the order of databases in its own copy.
+            source: source.filter(|_| current_until < Some(now) && id != SYSTEM),
             is_in_minority,
             is_isolated,
         }

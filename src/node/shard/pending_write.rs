@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use netdb_core::clock::{DotSet, NodeId};
-use netdb_core::placement::{PartitionId, SYSTEM};
+use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Asker, Call, Confirmed, ConsistencyLevel, Correction, Durability, Effect, PeerMessage,
     QuestionId, QuorumGoal, QuorumResult, QuorumWait, RESENDING_TRIPS, ReplicaSet, Reply, ReplyTo,
@@ -295,7 +295,7 @@ pub(super) fn is_visible(
     if matches!(write.kept, Some(KeptWrite::Range(..))) && !wait.has_own_answer() {
         return false;
     }
-    if write.kept.is_none() || write.level == ConsistencyLevel::One || write.partition == SYSTEM {
+    if write.kept.is_none() || write.level == ConsistencyLevel::One {
         return true;
     }
     let delay = leases.recent_delay(now);

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, DotSet, NodeId};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::object::Object;
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
     Arrival, Call, ConsistencyLevel, Correction, Durability, Effect, LATE_AFTER, Overlap,
     PeerMessage, QuestionId, QuorumGoal, QuorumResult, QuorumTracker, Reply, ReplyTo, RequestError,
@@ -349,7 +349,8 @@ impl Quorums {
             }
             return is_done.then_some(done);
         };
-        let places = places.filter(|_| is_concerned);
+        // Concurrent records of the system partition have no referee: they merge by their own rules.
+        let places = places.filter(|_| is_concerned && task.partition != SYSTEM);
         let reviews = RequestReviews::of(task, pushes.as_ref(), places, &done);
         let (waits, deletions) = (
             count + usize::from(range.is_some()),

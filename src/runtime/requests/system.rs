@@ -3,9 +3,10 @@
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
-use netdb_node::request::{Reply, Request, RequestError};
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 
 use super::Requests;
+use crate::session::CausalSession;
 
 /// Where a node finds the cluster's own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +64,32 @@ impl Requests<'_> {
         // A merge marks the copies as incomplete before it changes the view.
         let node = &self.path.node;
         node.view().is_provisional || node.copies().serves_incomplete(SYSTEM)
+    }
+
+    /// Whether this node has all changes of the cluster's own data that were acknowledged before a client's next
+    /// command had arrived, or the client's `level` gives that up.
+    pub fn is_system_current(self, session: Option<&CausalSession>, level: Consistency) -> bool {
+        let arrived = session.and_then(|session| session.arrival()?.known());
+        let copies = self.path.node.copies();
+        level.write == ConsistencyLevel::One
+            || copies.is_system_current(arrived.unwrap_or_else(|| self.now()))
+    }
+
+    /// Waits until [that is so](Self::is_system_current), but no longer than any request waits for a lease.
+    pub async fn await_current_system(self, session: Option<&CausalSession>, level: Consistency) {
+        if self.is_system_current(session, level) {
+            return;
+        }
+        if let Some(arrival) = session.and_then(CausalSession::arrival) {
+            arrival.share(self.path.node.copies().changes(), || self.now());
+        }
+        let leased = Consistency {
+            read: ConsistencyLevel::One,
+            ..Consistency::default()
+        };
+        // A read is held until its copy is current. If it fails, so will the command's own requests.
+        let probe = system_names(system_key(b""), None, 1);
+        self.submit_at(leased, probe).wait().await;
     }
 
     /// How many members [`ahead_in_system`](Self::ahead_in_system) would ask now.

@@ -1,8 +1,8 @@
 //! How a node's table of users follows the cluster's.
 //!
 //! A member that changes a user makes all reachable members read that user before it answers. A
-//! node gets the changes that it has missed by sync, and by asking the members after a start and
-//! every minute.
+//! node gets the changes that it has missed with its next lease, and by asking the members after a
+//! start and every minute.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use netdb_config::log::{debug, info};
 use netdb_core::object::Object;
 use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, aside};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::file::adopt_edits;
 use super::identity::UserSource;
@@ -20,7 +20,7 @@ use super::records;
 use super::sessions::end_sessions;
 use super::table::require_password;
 use crate::failure::Failure;
-use crate::mirror::is_nowhere;
+use crate::mirror::{READ_MAX, is_nowhere};
 use crate::state::ServerState;
 use crate::survey::question::{MemberQuestion, answers_of};
 
@@ -127,10 +127,23 @@ pub(super) async fn catch_up(
         // The users of an older cluster count before any of their records has come to this node.
         shared.access.mirror.changed(None);
     }
+    let reported = shared.access.mirror.reported();
     shared.access.mirror.read_stale(node).await?;
     shared.access.remake(source);
     end_sessions(shared);
+    shared.access.mirror.note_applied(reported);
     Ok(source)
+}
+
+/// Puts the changes of users into effect for which commands wait. The commands go on even if that fails.
+pub(crate) async fn apply_reported(node: &Handle, shared: &ServerState) {
+    let mirror = &shared.access.mirror;
+    let _alone = shared.access.applying.lock().await;
+    let reported = mirror.reported();
+    if mirror.is_behind() && !is_nowhere(node) {
+        _ = timeout(READ_MAX, catch_up(node, shared)).await;
+    }
+    mirror.note_applied(reported);
 }
 
 /// Has every reachable member put the changes into effect that it has confirmed.

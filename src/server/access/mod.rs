@@ -48,9 +48,8 @@ use records::UserMirror;
 use rights::CommandCall;
 use user::User;
 
-pub(crate) use following::adopt_change;
-pub(crate) use following::await_users;
 pub use following::follow;
+pub(crate) use following::{adopt_change, apply_reported, await_users};
 pub use sessions::check_subscribed;
 pub use table::Users;
 pub use table::{change, require_password};
@@ -84,6 +83,8 @@ pub struct Access {
     users: RwLock<Arc<Users>>,
     /// Held while `users` is made from the records.
     making: Mutex<()>,
+    /// Held by the one waiting connection that applies a change for all.
+    applying: tokio::sync::Mutex<()>,
     /// The table of users against which the connections were last checked.
     enforced: Mutex<Option<Arc<Users>>>,
     doubt: Doubt,
@@ -162,6 +163,7 @@ impl Access {
             new_password: Mutex::default(),
             mirror: Arc::default(),
             making: Mutex::default(),
+            applying: tokio::sync::Mutex::default(),
             enforced: Mutex::default(),
             doubt: Doubt::default(),
             version: AtomicU64::new(0),
@@ -177,6 +179,11 @@ impl Access {
     /// The users, as this node knows them.
     pub fn users(&self) -> Arc<Users> {
         self.users.read().clone()
+    }
+
+    /// Whether a user has changed since the table was made.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.mirror.is_behind()
     }
 
     /// Looks up the session's rights, and makes a client that needs no login the user `default`.

@@ -14,6 +14,7 @@ use netdb_runtime::{Handle, LocalCommands, LocalFailure};
 
 use crate::command_names::resolve;
 use crate::connection::session::Session;
+use crate::connection::system_gate::SystemGate;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
 use crate::state::ServerState;
@@ -40,6 +41,7 @@ pub async fn run(
     let needs_certificate = shared.access.word() == "certificate";
     let mut driver = Driver::new(&node, &shared, session);
     let mut replies = Vec::with_capacity(asked.commands.len());
+    let mut gate = SystemGate::default();
     for mut command in asked.commands {
         let is_auth = |name: &Bytes| name.eq_ignore_ascii_case(b"auth");
         let is_stranger = needs_certificate && driver.session().user_name() == USER_DEFAULT;
@@ -49,6 +51,11 @@ pub async fn run(
             } else if is_stranger && !command.first().is_some_and(is_auth) {
                 Err(Failure::new(NO_CERTIFICATE))
             } else {
+                let held = gate.holds(&driver.context(), &command);
+                if let Some(dependence) = held {
+                    gate.wait(&node, &shared, driver.session(), dependence)
+                        .await;
+                }
                 shared.exec_lock.steps(driver.value(command)).await
             };
         replies.push(result.map_err(|failure| LocalFailure {

@@ -35,6 +35,7 @@ mod pipeline_keys;
 pub(super) mod ports;
 pub mod replies;
 pub(super) mod session;
+mod system_gate;
 mod transit;
 pub(super) mod unblocker;
 pub(super) mod waiting;
@@ -68,6 +69,7 @@ use decoded::{answer, is_bare_multi, may_begin, pause_for, resolve_name};
 use lookahead::{Lookahead, PIPELINE_BYTES_MIN};
 use pause::PauseScope;
 use replies::Replies;
+use system_gate::{Dependence, SystemGate};
 use transit::{Lane, Transit};
 use waiting::{Disconnect, closed, linger, messages, read_now, ready, write};
 
@@ -92,6 +94,8 @@ enum Rest {
     NoGuard,
     /// A command that waits for the end of a pause.
     Paused(PauseScope),
+    /// A command that waits until the node has the cluster's present users, scripts and settings.
+    AtGate(Dependence),
     /// A command that waits until it may send to other nodes.
     Sends,
     /// A command that waits for the long values before it.
@@ -112,6 +116,7 @@ pub(super) struct Connection {
     /// Whether the client has closed its sending half, so that no input follows the backlog.
     has_input_ended: bool,
     lookahead: Lookahead,
+    gate: SystemGate,
     /// The command that a pause or earlier decisions hold back.
     held: Option<Decoded>,
     /// Why the last decoded command cannot run under its name.
@@ -179,6 +184,7 @@ impl Connection {
             has_input_ended: false,
             replies: Replies::measured_by(meter),
             lookahead: Lookahead::default(),
+            gate: SystemGate::default(),
             held: None,
             name_refusal: None,
             held_error: None,
@@ -268,6 +274,11 @@ impl Connection {
             match rest {
                 _ if goes_on => {}
                 Rest::Paused(scope) if may_go_on => self.sit_out(scope, unsent > 0).await?,
+                Rest::AtGate(dependence) if may_go_on => {
+                    (self.gate)
+                        .wait(&self.node, &self.shared, &self.session, dependence)
+                        .await;
+                }
                 Rest::Sends if may_go_on => self.await_sending().await?,
                 // Keep writing: others may be waiting for this client to read the end of its value.
                 Rest::InLane(_) if may_go_on && unsent > 0 => self.wait(false).await?,
@@ -486,7 +497,8 @@ impl Connection {
             match next {
                 Ok(None) => break Rest::NeedsInput,
                 Ok(Some(mut decoded)) => {
-                    let held_for = wait_before(&context, &decoded, replies, transit);
+                    let held_for =
+                        wait_before(&context, &decoded, &mut self.gate, replies, transit);
                     let held_for = held_for.or_else(|| {
                         let waits = is_running
                             && is_bare_multi(&decoded, &self.decoder, &self.input)
@@ -521,13 +533,18 @@ impl Connection {
             }
         };
         drop(context);
+        self.end_burst(executed);
+        rest
+    }
+
+    fn end_burst(&mut self, executed: usize) {
         self.lookahead.end_burst();
+        self.gate.end_burst();
         self.since_yield = self.since_yield.saturating_add(executed);
         if executed > 0 {
             self.shared.stats.commands.add(executed);
             self.session.show_last_command(self.replies.meter().now());
         }
-        rest
     }
 
     /// Adds published messages to the output, within the bounds of a burst.
@@ -780,11 +797,16 @@ impl Connection {
 fn wait_before(
     context: &Context<'_>,
     decoded: &Decoded,
+    gate: &mut SystemGate,
     replies: &mut Replies,
     transit: &mut Transit,
 ) -> Option<Rest> {
     if let Some(scope) = pause_for(context, decoded) {
         Some(Rest::Paused(scope))
+    } else if let Decoded::Command(words) = decoded
+        && let Some(dependence) = gate.holds(context, words)
+    {
+        Some(Rest::AtGate(dependence))
     } else if waits_to_send(context, decoded) {
         Some(Rest::Sends)
     } else if matches!(decoded, Decoded::Command(words) if may_overtake(context, words))
@@ -800,12 +822,8 @@ fn wait_before(
 
 /// Whether a command must [wait](Connection::await_sending). It waits before it begins while the
 /// links to other nodes are crowded, so that none of its messages has to be dropped. Scripts that
-/// publish wait on the primary, where their messages leave. All commands wait for the moment in
-/// which a change of the keyspace events takes effect.
+/// publish wait on the primary, where their messages leave.
 fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
-    if context.shared.event_setting.is_behind() {
-        return true;
-    }
     let is_crowded = context.node.links().are_crowded();
     // A subscriber must find the earlier writes of this connection through any node.
     let has_write = context.session.causal_session.has_pending_write();
@@ -833,13 +851,8 @@ impl Connection {
     /// Waits until the held command may run. It runs even if its client has gone meanwhile: many
     /// publishers read no replies.
     async fn await_sending(&mut self) -> Result<(), Disconnect> {
-        let (node, setting) = (&self.node, &self.shared.event_setting);
-        if setting.is_behind() {
-            setting.catch_up(node).await;
-            return Ok(());
-        }
         let stop = self.session.record.stop();
-        let ready = stop.run_until_cancelled(node.await_links());
+        let ready = stop.run_until_cancelled(self.node.await_links());
         ready.await.ok_or(Disconnect::Stopped)
     }
 }

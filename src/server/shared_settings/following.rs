@@ -1,7 +1,6 @@
 //! Keeps a node and the records of one setting in step.
 
 use std::fmt::Debug;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,11 +13,8 @@ use netdb_runtime::Handle;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use crate::mirror::{Mirrored, SystemMirror, ValueRecord, parsed};
+use crate::mirror::{Mirrored, READ_MAX, SystemMirror, ValueRecord, parsed};
 use crate::mirror::{is_here, is_nowhere};
-
-/// How long the records may take to be read. Commands wait meanwhile; a copy here takes microseconds.
-const READ_MAX: Duration = Duration::from_secs(1);
 
 /// Pause before the next attempt, while the records are not here or a choice is not written.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -41,8 +37,6 @@ pub struct SharedSetting<V: SharedValue> {
     apply: OnceLock<Box<Apply<V>>>,
     choices: Mutex<SharedChoices<V>>,
     mirror: Arc<SystemMirror<SharedChoice<V>>>,
-    /// How many of the changes that the mirror has counted are in effect.
-    applied: AtomicU64,
     /// Held while the changed records are read.
     reading: tokio::sync::Mutex<()>,
 }
@@ -83,10 +77,9 @@ impl<V: SharedValue> SharedSetting<V> {
         }
     }
 
-    /// Whether commands must wait until this node has [caught up](Self::catch_up): the client that
-    /// has changed the setting may have its reply already.
+    /// Whether commands must wait until this node has [caught up](Self::catch_up).
     pub(crate) fn is_behind(&self) -> bool {
-        self.applied.load(Ordering::SeqCst) < self.mirror.reported()
+        self.mirror.is_behind()
     }
 
     /// Puts the changes into effect that have come to this node.
@@ -132,7 +125,7 @@ impl<V: SharedValue> SharedSetting<V> {
             let stored = self.mirror.as_last_read();
             self.change(node, |choices| choices.learn(stored));
         }
-        self.applied.store(reported, Ordering::SeqCst);
+        self.mirror.note_applied(reported);
         is_read
     }
 

@@ -143,6 +143,31 @@ fn a_swap_holds_on_all_nodes_at_once_after_a_crash_and_on_new_ones() {
     }
 }
 
+/// The commands wait in the socket of the paused node, and so run before it has any link again.
+#[test]
+fn a_node_that_wakes_has_the_swaps_users_and_scripts_that_it_has_missed() {
+    let cluster = settled_cluster(3, 3);
+    let (node, paused) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let sha = text(&node.call(&["SCRIPT", "LOAD", "return 1"]));
+    for line in ["SET k v", "ACL SETUSER former on >secret +@all ~*"] {
+        assert_eq!(call(node, line), Value::ok());
+    }
+    let exists = format!("SCRIPT EXISTS {sha}");
+    let mut clients = [(); 3].map(|()| listener(paused, &["SELECT 1"]));
+    paused.signal("STOP");
+    assert_eq!(call(node, "SCRIPT FLUSH"), Value::ok());
+    assert_eq!(call(node, "SWAPDB 0 1"), Value::ok());
+    assert_eq!(call(node, "ACL DELUSER former"), Value::Integer(1));
+    for (client, line) in (clients.iter_mut()).zip(["GET k", "AUTH former secret", &exists]) {
+        client.say(&Vec::from_iter(line.split(' '))).unwrap();
+    }
+    paused.signal("CONT");
+    let [value, login, is_kept] = clients.map(|mut client| client.next(LATER).expect("a reply"));
+    assert_eq!(value, ["v"]);
+    assert!(login[0].contains("WRONGPASS"), "{login:?}");
+    assert_eq!(is_kept, ["0"]);
+}
+
 #[test]
 fn swaps_on_two_nodes_at_once_end_in_one_order() {
     let cluster = settled_cluster(2, 3);

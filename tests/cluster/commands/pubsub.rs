@@ -105,7 +105,7 @@ fn words(frame: &Value) -> Vec<String> {
             items.flat_map(words).collect()
         }
         Value::Integer(n) => vec![n.to_string()],
-        Value::Simple(word) => vec![word.to_string()],
+        Value::Simple(word) | Value::Error(word) => vec![word.to_string()],
         item => vec![String::from_utf8_lossy(item.as_bytes().unwrap_or_default()).into()],
     }
 }

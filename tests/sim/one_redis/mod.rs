@@ -265,14 +265,46 @@ fn a_promise_after_an_excuse_must_bring_the_clocks() {
     });
 }
 
-/// Every node reads the cluster's own records once a minute, and then asked for leases for ten seconds.
+/// A member misses a change of the users, and is asked for them as soon as that change is acknowledged.
+#[test]
+fn the_system_partition_must_have_leases() {
+    for profile in [quiet(), sharded()] {
+        let profiles = with(InjectedFault::LeaveSystemUnleased, profile);
+        notices(INVARIANT, profiles, |world| {
+            let (key, value) = (
+                Bytes::from([SYSTEM_KEY, b"users"].concat()),
+                Bytes::from("new"),
+            );
+            let (writer, reader, level) = (0, 1, ConsistencyLevel::Quorum);
+            world.pass(2_000)?;
+            world.request(reader, Get.request(key.clone()), level)?;
+            world.step(Fault::Cut(Some((writer, reader))));
+            world.pass(300)?;
+            let put = Request::Put {
+                key: key.clone(),
+                value: value.clone(),
+                context: None,
+            };
+            // Only leases tell the reader of the write.
+            world.net.leak = Some(Leak(Some(reader), |message| {
+                matches!(message, PeerMessage::Root(_) | PeerMessage::Hashes { .. })
+            }));
+            world.request(writer, put, ConsistencyLevel::All)?;
+            let (reply, _) = world.request(reader, Request::Find { key }, level)?;
+            world.demand(INVARIANT, reply == Reply::Value(Some(value)))
+        });
+    }
+}
+
+/// Every node reads the cluster's own records once a minute, at `write=one`. That must not make it ask for
+/// leases.
 #[test]
 fn a_read_of_the_system_partition_leaves_a_node_idle() {
     let story = |world: &mut World| {
         let [node, ..] = world.warm_up()?;
         world.pass(15_000)?;
         let key = [SYSTEM_KEY, b"users"].concat().into();
-        world.request(node, Request::Find { key }, ConsistencyLevel::Quorum)?;
+        world.request(node, Request::Find { key }, ConsistencyLevel::One)?;
         world.net.backlog = Duration::from_millis(150);
         world.pass(2_000)?;
         assert_eq!(world.lease_answers_for(node).count(), 0);

@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 125] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 126] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -145,6 +145,7 @@ impl InjectedFault {
         (Self::OutrunFollowers, "N134", "R99"),
         (Self::RefuseBesideBacklog, "N135", "R100"),
         (Self::AskFarWithoutLease, "N136", "R101"),
+        (Self::LeaveSystemUnleased, "N137", "R102"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -109,6 +109,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::OutrunFollowers
         | InjectedFault::RefuseBesideBacklog
         | InjectedFault::AskFarWithoutLease
+        | InjectedFault::LeaveSystemUnleased
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
