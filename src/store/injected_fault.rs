@@ -266,4 +266,6 @@ pub enum InjectedFault {
     AskFarWithoutLease,
     /// N137: the system partition has no leases (R102).
     LeaveSystemUnleased,
+    /// N138: after a stall, a node serves its clients as soon as a majority has answered (R103).
+    ServeBeforeRelinking,
 }

@@ -489,6 +489,11 @@ impl LeaseState {
         self.givers.get(&id)?.answered()
     }
 
+    /// Whether each giver has answered a request that was sent at `since` or later.
+    pub(super) fn have_all_answered(&self, since: Instant) -> bool {
+        (self.givers.values()).all(|giver| giver.answered() >= Some(since))
+    }
+
     pub(super) fn suspect_if_silent(&mut self, now: Instant, id: NodeId) -> bool {
         self.listen_to(now, id);
         let has_failed = self.has_failed(id);

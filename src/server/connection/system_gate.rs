@@ -2,6 +2,7 @@
 //! and order of databases (PROTOCOL R102).
 //!
 //! A command takes these from memory before it sends any request, so the lease of its key comes too late.
+//! After a stall, the gate also keeps messages from being published into closed links (R103).
 
 use std::time::Duration;
 
@@ -15,25 +16,26 @@ use crate::state::ServerState;
 
 /// How long a command that uses no data waits for a lease. That takes a round trip if a majority works, and
 /// otherwise an operator must still be able to log in.
-const ADMINISTRATION_WAIT: Duration = Duration::from_secs(1);
+const WITHOUT_DATA_WAIT: Duration = Duration::from_secs(1);
 
 /// Why a command depends on the system partition. The greater one waits longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dependence {
-    /// The command logs in, or uses users or settings.
-    Administration,
+    /// The command logs in, or uses users, settings or channels.
+    WithoutData,
     /// The command uses keys or scripts.
     Data,
 }
 
 impl Dependence {
-    /// None for a command that must not wait for other nodes, such as `PING`, `INFO` or `PUBLISH`.
+    /// None for a command that must not wait for other nodes, such as `PING` or `INFO`.
     fn of(table: &CommandTable, command: &[Bytes]) -> Option<Self> {
         let (found, row) = table.find_call(command)?;
         match found.name {
-            "auth" | "acl" | "config" => Some(Self::Administration),
+            "auth" | "acl" | "config" => Some(Self::WithoutData),
+            _ if found.is(CommandFlags::PUBSUB) => Some(Self::WithoutData),
             // The words behind the version may be a login.
-            "hello" => (command.len() > 2).then_some(Self::Administration),
+            "hello" => (command.len() > 2).then_some(Self::WithoutData),
             _ => (row.keys != Keys::NONE
                 || row.is(CommandFlags::WRITE | CommandFlags::READONLY)
                 || matches!(found.group, "scripting" | "transactions"))
@@ -79,7 +81,7 @@ impl SystemGate {
         let lease = (node.requests()).await_current_system(Some(&session.causal_session), level);
         match dependence {
             Dependence::Data => lease.await,
-            Dependence::Administration => _ = timeout(ADMINISTRATION_WAIT, lease).await,
+            Dependence::WithoutData => _ = timeout(WITHOUT_DATA_WAIT, lease).await,
         }
         apply_reported(node, shared).await;
         shared.event_setting.catch_up(node).await;

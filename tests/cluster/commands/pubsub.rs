@@ -166,6 +166,30 @@ fn what_one_node_publishes_others_hear_in_order() {
     two.signal("CONT");
 }
 
+/// The peers have closed their links to the paused node, and the commands wait in its socket.
+#[test]
+fn a_node_that_wakes_publishes_to_all_nodes() {
+    let cluster = Cluster::start(3);
+    let (others, paused) = (&cluster.nodes[..2], &cluster.nodes[2]);
+    let mut publisher = Listener::open(paused.ports.client).unwrap();
+    let listen = |node| Listener::new(node, &["SUBSCRIBE", "news"]);
+    let mut listeners = Vec::from_iter(others.iter().map(listen));
+    for listener in &mut listeners {
+        listener.await_link(|| drop(publish(paused, "news", "are you there?")));
+    }
+    listeners.iter_mut().for_each(Listener::forget);
+    paused.signal("STOP");
+    // A new script waits for all members, until the link to the silent one is given up.
+    for (node, script) in others.iter().zip(["return 1", "return 2"]) {
+        node.call(&["SCRIPT", "LOAD", script]);
+    }
+    publisher.say(&["PUBLISH", "news", "awake"]).unwrap();
+    paused.signal("CONT");
+    for listener in &mut listeners {
+        listener.expect(&["message", "news", "awake"]);
+    }
+}
+
 #[test]
 fn who_listened_at_a_node_that_died_listens_again() {
     let mut cluster = Cluster::start(3);

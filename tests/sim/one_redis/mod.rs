@@ -296,6 +296,26 @@ fn the_system_partition_must_have_leases() {
     }
 }
 
+/// A woken node has a majority at once. It still waits for its other peer, but only for a moment.
+#[test]
+fn a_woken_node_must_wait_for_all_its_links() {
+    const LINKED: &str = "a_woken_node_reaches_all_members";
+    let profiles = with(InjectedFault::ServeBeforeRelinking, quiet());
+    notices(LINKED, profiles, |world| {
+        let [_, node, peer] = world.warm_up()?;
+        let length = Duration::from_secs(3);
+        world.step(Fault::Pause { node, length });
+        world.pass(2_000)?;
+        world.crash(peer, Disk::Kept);
+        world.pass(1_001)?;
+        let key = Bytes::from([SYSTEM_KEY, b"users"].concat());
+        let (_, ms) = world.request(node, Request::Find { key }, ConsistencyLevel::Quorum)?;
+        assert!(ms < 1_300, "{ms} ms");
+        world.step(Fault::Start { node: peer });
+        world.demand(LINKED, ms > 900)
+    });
+}
+
 /// Every node reads the cluster's own records once a minute, at `write=one`. That must not make it ask for
 /// leases.
 #[test]

@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 126] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 127] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -146,6 +146,7 @@ impl InjectedFault {
         (Self::RefuseBesideBacklog, "N135", "R100"),
         (Self::AskFarWithoutLease, "N136", "R101"),
         (Self::LeaveSystemUnleased, "N137", "R102"),
+        (Self::ServeBeforeRelinking, "N138", "R103"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -110,6 +110,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RefuseBesideBacklog
         | InjectedFault::AskFarWithoutLease
         | InjectedFault::LeaveSystemUnleased
+        | InjectedFault::ServeBeforeRelinking
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
