@@ -43,6 +43,10 @@ const LEAVE_WAIT: Duration = Duration::from_millis(900);
 /// How long a node that stops may take to answer what it has begun, and to hand over as the primary.
 const RETIRE_WAIT: Duration = Duration::from_secs(2);
 
+/// How long a node that stops waits until its peers know that it has given its leases back. By then the
+/// leases have ended anyway.
+const RETURN_WAIT: Duration = Duration::from_millis(400);
+
 /// How long a node that starts waits for a primary while members are out of reach.
 const GROUP_WAIT: Duration = Duration::from_secs(2);
 
@@ -286,6 +290,9 @@ impl Lifecycle {
                 holds_within(RETIRE_WAIT, || self.node.decisions().has_retired()).await;
                 self.plane
                     .act(|now, effects| self.node.coordinator().retire(now, effects));
+                // The goodbye is a datagram. A peer that gets it first closes the link unread, and its
+                // writes then wait for the end of this node's lease.
+                holds_within(RETURN_WAIT, || self.node.copies().has_returned_leases()).await;
                 self.leave().await;
                 self.tasks.end().await;
                 self.plane.close();

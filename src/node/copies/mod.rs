@@ -104,6 +104,11 @@ impl Copies {
         &self.leases
     }
 
+    /// Whether the other owners know that this node has given its leases back.
+    pub fn has_returned_leases(&self) -> bool {
+        self.leases.has_retired()
+    }
+
     /// Which copies may lack a part of a bundle.
     pub fn bundle_parts(&self) -> &BundleParts {
         &self.bundle_parts

@@ -479,6 +479,10 @@ impl Leases {
         self.review(call, LeaseState::retire);
     }
 
+    pub(crate) fn has_retired(&self) -> bool {
+        self.state.lock().has_retired()
+    }
+
     /// When [`renew`](Self::renew) has something to do.
     pub(crate) fn due(&self) -> Option<Instant> {
         let due = self.due.load(Ordering::Acquire);

@@ -66,7 +66,8 @@ pub(super) struct LeaseState {
     forgives_until: Instant,
     /// When this process started, or last lost a link.
     unlinked_at: Instant,
-    is_stopping: bool,
+    /// When this node gave its promises back, because it stops.
+    retired_at: Option<Instant>,
     #[cfg(test)]
     is_off: bool,
 }
@@ -88,7 +89,7 @@ impl LeaseState {
             suspected_until: Instant::ZERO,
             forgives_until: Instant::ZERO,
             unlinked_at: now,
-            is_stopping: false,
+            retired_at: None,
             #[cfg(test)]
             is_off: false,
         };
@@ -233,11 +234,19 @@ impl LeaseState {
 
     /// Gives all promises back, and takes no more.
     pub(super) fn retire(&mut self, call: &mut Call<'_>) {
-        self.is_stopping = true;
+        self.retired_at = Some(in_micros(call.now().mono));
         for giver in self.givers.values_mut() {
             giver.return_promises(call.now().mono);
         }
         self.ask(call, |_, _| true);
+    }
+
+    /// Whether all givers within reach have answered since this node has [retired](Self::retire).
+    pub(super) fn has_retired(&self) -> bool {
+        let knows = |(id, giver): (&NodeId, &Giver)| {
+            giver.answered() >= self.retired_at || !self.view.reachable.contains(id)
+        };
+        self.retired_at.is_some() && self.givers.iter().all(knows)
     }
 
     pub(super) fn note_use(&mut self, now: Instant) {
@@ -340,7 +349,7 @@ impl LeaseState {
                 roster: self.view.roster_fingerprint,
                 snapshot,
                 progress,
-                is_stopping: self.is_stopping,
+                is_stopping: self.retired_at.is_some(),
                 suspects: suspects.iter().copied().filter(names).collect(),
             };
             call.send(*id, LeaseMessage::Request(request).into());
@@ -406,7 +415,7 @@ impl LeaseState {
         let Some(mut grant) = answer.grant.filter(|_| answer.roster == roster) else {
             return;
         };
-        grant.is_promise &= !self.is_stopping;
+        grant.is_promise &= self.retired_at.is_none();
         let counts_late = self.options.breaks(InjectedFault::CountFromReceipt);
         giver.take(now, if counts_late { now } else { sent }, &grant, lacking);
         self.ask_if_awaited(call, Some(from));

@@ -671,6 +671,25 @@ fn a_failed_node_stops_plain_writes_for_less_than_a_second() {
     }
 }
 
+/// The process may end as soon as it says that its leases are returned, and all that it has queued is lost.
+#[test]
+fn a_node_that_has_returned_its_leases_stops_no_write() {
+    let story = |world: &mut World| {
+        let [writer, _, node] = world.warm_up()?;
+        world.with_data(node, |data, now, effects| {
+            data.coordinator().retire(now, effects)
+        });
+        assert!(!world.data(node).copies().has_returned_leases());
+        world.pass(150)?;
+        assert!(world.data(node).copies().has_returned_leases());
+        world.crash(node, Disk::Kept);
+        let took = world.command(writer, Set(2))?;
+        assert!(took < Duration::from_millis(300), "{took:?}");
+        Ok(())
+    };
+    play("returned-leases", quiet(), story).expect("it holds");
+}
+
 #[test]
 fn a_node_that_is_cut_off_goes_on_after_two_seconds_and_says_so() {
     let held = play("isolated", quiet(), |world| {
