@@ -661,7 +661,7 @@ impl World {
             }
             Event::Message { to, from, message } => {
                 self.tell_message(from, to, &message);
-                if matches!(message, PeerMessage::Lease(_)) {
+                if matches!(&message, PeerMessage::Lease(lease) if !names_repeated_writes(lease)) {
                     return self.deliver_lease(to, from, message);
                 }
                 self.excuse_overtaken_writes(to, &message);
@@ -760,7 +760,7 @@ impl World {
         self.rearm(index);
     }
 
-    /// Delivers a message about leases. It changes neither copies nor members, so none is looked at.
+    /// Delivers a message about leases that changes neither copies nor members, so none is looked at.
     fn deliver_lease(&mut self, to: usize, from: NodeId, message: PeerMessage) {
         let (now, mut actions) = (self.now_at(to), Actions::default());
         if let Some(process) = &self.nodes[to].process {
@@ -867,4 +867,16 @@ impl World {
             self.act(node, |process, now| process.timeout(now));
         }
     }
+}
+
+/// Whether a message about leases may make its receiver delete the first runs of repeated writes.
+fn names_repeated_writes(message: &LeaseMessage) -> bool {
+    let (LeaseMessage::Answer(answer) | LeaseMessage::CongestedAnswer(answer, _)) = message else {
+        return false;
+    };
+    let mut copies = answer
+        .grant
+        .iter()
+        .flat_map(|grant| grant.copies.iter().flatten());
+    copies.any(|copy| !copy.repeated.is_empty())
 }
