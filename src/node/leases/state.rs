@@ -625,7 +625,10 @@ impl LeaseState {
         // If one of two owners lacks a majority, so does the other.
         let is_in_minority =
             owners.is_owner && owners.size() > 2 && (is_isolated || timely < needed);
-        if !owners.is_owner || needed == 0 || is_isolated {
+        // Two members that share no keys must not stop each other's commands when one of them fails.
+        let is_unshared_pair =
+            id == SYSTEM && owners.size() == 2 && self.view.group(PartitionId(0)).near().size() < 2;
+        if !owners.is_owner || needed == 0 || is_isolated || is_unshared_pair {
             return Standing {
                 current_until: Some(FOREVER),
                 agreed_until: Some(FOREVER),

@@ -296,6 +296,26 @@ fn the_system_partition_must_have_leases() {
     }
 }
 
+#[test]
+fn of_two_members_that_share_no_keys_the_survivor_does_not_wait() {
+    let profile = Profile {
+        nodes: 2,
+        members: 2,
+        replicas: 1,
+        ..sharded()
+    };
+    let story = |world: &mut World| {
+        world.pass(3_000)?;
+        world.crash(1, Disk::Kept);
+        let key = Bytes::from([SYSTEM_KEY, b"users"].concat());
+        let (_, ms) = world.request(0, Request::Find { key }, ConsistencyLevel::Quorum)?;
+        assert!(ms < 100, "{ms} ms");
+        world.step(Fault::Start { node: 1 });
+        Ok(())
+    };
+    play("unshared-pair", profile, story).expect("it holds");
+}
+
 /// A woken node has a majority at once. It still waits for its other peer, but only for a moment.
 #[test]
 fn a_woken_node_must_wait_for_all_its_links() {
