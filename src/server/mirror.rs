@@ -3,7 +3,7 @@
 //!
 //! The node reports each key before it changes, and the next reader reads those keys again. So a
 //! change that this node has confirmed to another member is seen by every command that begins
-//! later. A mirror reads the copy as it is; [connections wait](crate::connection) until that is current.
+//! later. A mirror reads the copy as it is: a connection waits beforehand until that copy is current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
