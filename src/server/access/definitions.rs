@@ -3,7 +3,7 @@
 use netdb_node::request::RequestError;
 use netdb_runtime::Handle;
 
-use super::records::{Stored, UserMirror, UserRecord};
+use super::records::{UserMirror, UserRecord};
 use crate::mirror::SystemMirror;
 use crate::scripts::records::FunctionLibrary;
 use crate::spec::CommandTable;
@@ -18,6 +18,8 @@ pub async fn has_definitions(
 ) -> Result<bool, RequestError> {
     let users = UserMirror::read_copy(node).await?;
     let libraries = SystemMirror::<FunctionLibrary>::read_copy(node).await?;
-    let mut users = users.values().filter_map(|it| Stored::of(table, it).record);
+    let mut users = users
+        .values()
+        .filter_map(|it| it.stored(table).record.as_ref());
     Ok(!libraries.is_empty() || users.any(|user| !matches!(user, UserRecord::Founding(_))))
 }

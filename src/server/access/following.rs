@@ -9,14 +9,13 @@ use std::time::Duration;
 
 use netdb_config::Password;
 use netdb_config::log::{debug, info};
-use netdb_core::object::Object;
 use netdb_node::request::RequestError;
 use netdb_runtime::{Handle, aside};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::file::adopt_edits;
 use super::identity::UserSource;
-use super::records;
+use super::records::{self, UserVersions};
 use super::sessions::end_sessions;
 use super::table::require_password;
 use crate::failure::Failure;
@@ -48,7 +47,14 @@ pub async fn follow(node: Handle, shared: Arc<ServerState>) {
         } else {
             RETRY_PAUSE
         };
-        shared.access.mirror.next_change(pause).await;
+        let next_refresh = Instant::now() + pause;
+        let left = || next_refresh.saturating_duration_since(Instant::now());
+        // A settled node applies a change without asking the members, which would read all users.
+        while shared.access.mirror.next_change(left()).await && is_settled {
+            if catch_up(&node, &shared).await != Ok(UserSource::Established) {
+                break;
+            }
+        }
     }
 }
 
@@ -71,7 +77,7 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     // Apply the local changes first, because other members may take long to answer.
     let source = catch_up(node, shared).await?;
     let reach = node.requests().system_reach();
-    let is_asked = access.mirror.ask_others(node, Object::merge).await?;
+    let is_asked = access.mirror.ask_others(node, UserVersions::merge).await?;
     let mut all = access.remake(source);
     if is_asked && !access.doubt.is_over() {
         // Only after `remake`: the clients that this admits must find the new table.
@@ -94,8 +100,8 @@ async fn refresh(node: &Handle, shared: &ServerState) -> Result<bool, RequestErr
     if is_founded {
         access.found(node, &all).await?;
     }
-    for (name, stored) in all {
-        records::forget(node, &name, stored).await?;
+    for (name, versions) in &all {
+        records::forget(node, name, versions.stored(shared.table)).await?;
     }
     Ok(is_founded && access.users().is_final())
 }

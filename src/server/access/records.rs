@@ -5,7 +5,7 @@
 //! ([`UserRecord::resolved`]), in which the stricter rule holds, until the next change replaces
 //! them.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use netdb_core::clock::VersionVector;
@@ -30,17 +30,17 @@ const REMADE: &str = "-remade:";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum UserRecord {
     /// The user as a command or an edit has set it.
-    User(User),
+    User(Arc<User>),
     /// The user as a node's password or file of users defines it. It counts only if nobody has set
     /// the user.
-    Founding(User),
+    Founding(Arc<User>),
     /// The user was deleted at this time, in milliseconds since the Unix epoch.
     Deleted { at_ms: u64 },
 }
 
 impl UserRecord {
     /// The user, unless it was deleted.
-    pub(super) fn user(&self) -> Option<&User> {
+    pub(super) fn user(&self) -> Option<&Arc<User>> {
         match self {
             Self::User(user) | Self::Founding(user) => Some(user),
             Self::Deleted { .. } => None,
@@ -67,18 +67,17 @@ impl UserRecord {
             .map(|word| text.slice_ref(word));
         let format = words.next().and_then(|word| parsed(&word));
         if format.is_none_or(|format| formats::USER.check(format).is_err()) {
-            return Self::User(User::new(table));
+            return Self::User(User::new(table).into());
         }
-        let mut words: Vec<Bytes> = words.collect();
+        let words: Vec<Bytes> = words.collect();
+        let user = |first: usize| Arc::new(User::stored(table, &words[first..]));
         match words.first().map(|word| &**word) {
             Some(b"deleted") => Self::Deleted {
                 at_ms: words.get(1).and_then(|at| parsed(at)).unwrap_or_default(),
             },
-            Some(b"founding") => Self::Founding(User::stored(table, &words.split_off(1))),
-            Some(word) if word.starts_with(REMADE.as_bytes()) => {
-                Self::User(User::stored(table, &words.split_off(1)))
-            }
-            _ => Self::User(User::stored(table, &words)),
+            Some(b"founding") => Self::Founding(user(1)),
+            Some(word) if word.starts_with(REMADE.as_bytes()) => Self::User(user(1)),
+            _ => Self::User(user(0)),
         }
     }
 
@@ -97,20 +96,44 @@ impl UserRecord {
                 at_ms: at_ms.max(other),
             },
             (deleted @ Self::Deleted { .. }, _) | (_, deleted @ Self::Deleted { .. }) => deleted,
-            (Self::User(one), Self::User(other)) => Self::User(one.and(&other)),
+            (Self::User(one), Self::User(other)) => Self::User(one.and(&other).into()),
             (user @ Self::User(_), _) | (_, user @ Self::User(_)) => user,
             // All nodes must choose the same version, so the choice depends only on the rules.
             (Self::Founding(one), Self::Founding(other)) => {
-                Self::Founding(std::cmp::min_by_key(one, other, User::rules))
+                Self::Founding(std::cmp::min_by_key(one, other, |user| user.rules()))
             }
         })
     }
 }
 
 /// The versions of all users, deleted ones too.
-pub(super) type UserMirror = SystemMirror<Object>;
+pub(super) type UserMirror = SystemMirror<UserVersions>;
 
-impl SystemRecord for Object {
+/// The concurrent versions of one user. They are decoded only once, because each change of any user
+/// makes the table of all users again.
+#[derive(Debug)]
+pub(super) struct UserVersions {
+    object: Object,
+    stored: OnceLock<Stored>,
+}
+
+impl UserVersions {
+    fn new(object: Object) -> Self {
+        let stored = OnceLock::new();
+        Self { object, stored }
+    }
+
+    pub(super) fn merge(&self, other: &Self) -> Self {
+        Self::new(self.object.merge(&other.object))
+    }
+
+    /// The versions as one record.
+    pub(super) fn stored(&self, table: &'static CommandTable) -> &Stored {
+        self.stored.get_or_init(|| Stored::of(table, &self.object))
+    }
+}
+
+impl SystemRecord for UserVersions {
     const PREFIX: &'static str = "user:";
 
     fn request(key: Bytes) -> Request {
@@ -119,14 +142,14 @@ impl SystemRecord for Object {
 
     fn of_reply(reply: Reply) -> Result<Option<Self>, RequestError> {
         match reply {
-            Reply::Object(object) => Ok(Some(object)),
+            Reply::Object(object) => Ok(Some(Self::new(object))),
             other => Err(failure(other)),
         }
     }
 }
 
 /// The record of a user, and the context that replaces it.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Stored {
     pub(super) record: Option<UserRecord>,
     /// The time of the last deletion before this user was created; 0 if none is known. From it, a
@@ -138,7 +161,7 @@ pub(super) struct Stored {
 
 impl Stored {
     /// Merges the concurrent versions in `object` into one record.
-    pub(super) fn of(table: &'static CommandTable, object: &Object) -> Self {
+    fn of(table: &'static CommandTable, object: &Object) -> Self {
         let texts = || object.versions.iter().map(|(_, version)| &version.value);
         let versions = texts().map(|text| UserRecord::decode(table, text));
         let times = texts().map(|text| UserRecord::remade_ms(text));
@@ -157,14 +180,14 @@ pub(super) async fn stored(
     name: &[u8],
 ) -> Result<Stored, RequestError> {
     let read = UserMirror::read(node, ConsistencyLevel::Quorum, name).await?;
-    Ok(read.map_or_else(Stored::default, |read| Stored::of(table, &read)))
+    Ok(read.map_or_else(Stored::default, |read| Stored::of(table, &read.object)))
 }
 
-/// Replaces the versions in `read` by `record`, on all reachable members.
+/// Replaces the versions in `read` by `record`.
 pub(super) async fn replace(
     node: &Handle,
     name: &[u8],
-    read: Stored,
+    read: &Stored,
     record: &UserRecord,
 ) -> Result<(), RequestError> {
     let remade_ms = match read.record {
@@ -185,11 +208,11 @@ pub(super) async fn found(
     if read.record.is_some() {
         return Ok(());
     }
-    replace(node, name, read, &UserRecord::Founding(user)).await
+    replace(node, name, &read, &UserRecord::Founding(user.into())).await
 }
 
 /// Removes the record of a user that was deleted more than `DELETED_KEPT_MS` ago.
-pub(super) async fn forget(node: &Handle, name: &[u8], read: Stored) -> Result<(), RequestError> {
+pub(super) async fn forget(node: &Handle, name: &[u8], read: &Stored) -> Result<(), RequestError> {
     let is_old = matches!(read.record, Some(UserRecord::Deleted { at_ms })
         if at_ms.saturating_add(DELETED_KEPT_MS) < node.wall_ms());
     if !is_old {
@@ -201,10 +224,11 @@ pub(super) async fn forget(node: &Handle, name: &[u8], read: Stored) -> Result<(
 async fn write(
     node: &Handle,
     name: &[u8],
-    read: Stored,
+    read: &Stored,
     value: Option<Bytes>,
 ) -> Result<(), RequestError> {
-    UserMirror::write(node, Durability::Always, name, value, Some(read.context)).await
+    let context = Some(Arc::clone(&read.context));
+    UserMirror::write(node, Durability::Always, name, value, context).await
 }
 
 #[cfg(test)]
@@ -212,11 +236,11 @@ mod tests {
     use super::*;
     use crate::spec::sample::TABLE;
 
-    fn user(rules: &str) -> User {
+    fn user(rules: &str) -> Arc<User> {
         let words = rules
             .split(' ')
             .map(|word| Bytes::copy_from_slice(word.as_bytes()));
-        User::stored(&TABLE, &words.collect::<Vec<_>>())
+        User::stored(&TABLE, &words.collect::<Vec<_>>()).into()
     }
 
     #[test]
@@ -227,7 +251,7 @@ mod tests {
                 &b"1 on nopass ~a"[..],
             ),
             (
-                UserRecord::Founding(User::unlimited(&TABLE, None)),
+                UserRecord::Founding(User::unlimited(&TABLE, None).into()),
                 b"1 founding on nopass ~* &* +@all",
             ),
             (UserRecord::Deleted { at_ms: 17 }, b"1 deleted 17"),
@@ -273,11 +297,11 @@ mod tests {
     fn of_changes_at_the_same_time_the_stricter_holds() {
         let file = |password: &str| {
             let password = netdb_config::Password::new(password.as_bytes()).unwrap();
-            UserRecord::Founding(User::unlimited(&TABLE, Some(password)))
+            UserRecord::Founding(User::unlimited(&TABLE, Some(password)).into())
         };
         let (a, b) = (user("on nopass ~* +get +set"), user("on nopass ~a +get"));
         let deleted = |at_ms| UserRecord::Deleted { at_ms };
-        let set = |user: &User| UserRecord::User(user.clone());
+        let set = |user: &User| UserRecord::User(user.clone().into());
         for (one, other, expected) in [
             (set(&a), set(&b), set(&a.and(&b))),
             (set(&a), deleted(1), deleted(1)),

@@ -9,14 +9,13 @@ use std::task::{Context as TaskContext, Poll, Waker};
 use bytes::Bytes;
 use netdb_config::log::warn;
 use netdb_config::{Password, USER_DEFAULT};
-use netdb_core::object::Object;
 use netdb_node::request::RequestError;
 use netdb_runtime::Handle;
 
 use super::Access;
 use super::following::{catch_up, spread};
 use super::identity::{EarlyLogin, UserSource};
-use super::records::{self, Stored, UserMirror, UserRecord};
+use super::records::{self, Stored, UserMirror, UserRecord, UserVersions};
 use super::user::User;
 use crate::failure::Failure;
 use crate::mirror::Mirrored;
@@ -24,7 +23,7 @@ use crate::mirror::is_nowhere;
 use crate::spec::CommandTable;
 use crate::state::{ClientRecord, ServerState};
 
-/// Most users. Each node keeps all of them in memory, and reads all when one changes.
+/// Most users. Each node keeps all of them in memory, and copies the table of them when one changes.
 const USERS_MAX: usize = 10_000;
 
 /// Most bytes of a user's name, and of a user's rules.
@@ -151,35 +150,34 @@ impl Access {
         let Poll::Ready(Ok(all)) = read.as_mut().poll(&mut task) else {
             return false;
         };
-        self.take(all, source);
+        self.take(&all, source);
         true
     }
 
     /// Makes the table of what the mirror has now, so an older reading never replaces a newer one.
     /// Returns the records.
-    pub(super) fn remake(&self, source: UserSource) -> BTreeMap<Bytes, Stored> {
+    pub(super) fn remake(&self, source: UserSource) -> Mirrored<UserVersions> {
         let _alone = self.making.lock();
-        self.take(self.mirror.as_last_read(), source)
+        let all = self.mirror.as_last_read();
+        self.take(&all, source);
+        all
     }
 
-    /// Makes the table of users, and returns their records.
-    fn take(&self, all: Mirrored<Object>, source: UserSource) -> BTreeMap<Bytes, Stored> {
-        let all: BTreeMap<_, _> = all
-            .into_iter()
-            .map(|(name, versions)| (name, Stored::of(self.table, &versions)))
-            .collect();
+    /// Makes the table of users from their records.
+    fn take(&self, all: &Mirrored<UserVersions>, source: UserSource) {
+        let stored = || (all.iter()).map(|(name, versions)| (name, versions.stored(self.table)));
         let new_password = *self.new_password.lock();
-        let users = all.iter().filter_map(|(name, stored)| {
-            let mut user = stored.record.as_ref()?.user()?.clone();
-            if name == USER_DEFAULT && new_password.is_some() {
-                user.set_password(new_password);
+        let users = stored().filter_map(|(name, stored)| {
+            let mut user = Arc::clone(stored.record.as_ref()?.user()?);
+            if new_password.is_some() && name == USER_DEFAULT {
+                Arc::make_mut(&mut user).set_password(new_password);
             }
-            Some((name.clone(), Arc::new(user)))
+            Some((name.clone(), user))
         });
         let password = self.settings.read().password;
-        let is_stored = |name: &[u8]| all.get(name).is_some_and(|stored| stored.record.is_some());
+        let is_stored = |name: &[u8]| self.record_in(all, name).is_some();
         let users = users.chain(self.file.unfounded(is_stored));
-        let remade = all.iter().filter(|(_, stored)| stored.remade_ms > 0);
+        let remade = stored().filter(|(_, stored)| stored.remade_ms > 0);
         self.install(Users {
             is_final: source == UserSource::Established && self.doubt.is_over(),
             remade_ms: remade
@@ -192,7 +190,14 @@ impl Access {
                 source,
             )
         });
-        all
+    }
+
+    fn record_in<'a>(
+        &self,
+        all: &'a Mirrored<UserVersions>,
+        name: &[u8],
+    ) -> Option<&'a UserRecord> {
+        all.get(name)?.stored(self.table).record.as_ref()
     }
 
     /// Sets the password in the node's own settings, while there is no cluster to store users.
@@ -225,13 +230,13 @@ impl Access {
     pub(super) async fn found(
         &self,
         node: &Handle,
-        all: &BTreeMap<Bytes, Stored>,
+        all: &Mirrored<UserVersions>,
     ) -> Result<(), RequestError> {
         let Some(password) = self.settings.read().password else {
             return Ok(());
         };
         let name = USER_DEFAULT.as_bytes();
-        let Some(record) = all.get(name).and_then(|stored| stored.record.as_ref()) else {
+        let Some(record) = self.record_in(all, name) else {
             let user = User::unlimited(self.table, Some(password));
             return records::found(self.table, node, name, user).await;
         };
@@ -316,9 +321,10 @@ async fn look_up(
     }
     let read = records::stored(access.table, node, name).await?;
     let present = match &read.record {
-        Some(record) => record.user().cloned(),
-        None => users.get(name).map(|user| User::clone(user)),
+        Some(record) => record.user(),
+        None => users.get(name),
     };
+    let present = present.map(|user| User::clone(user));
     Ok((read, present))
 }
 
@@ -330,13 +336,13 @@ async fn store(
     user: Option<User>,
 ) -> Result<(), Failure> {
     let record = match user {
-        Some(user) => UserRecord::User(user),
+        Some(user) => UserRecord::User(user.into()),
         None => UserRecord::Deleted {
             // Later than the last deletion, whatever the clock of its node said.
             at_ms: node.wall_ms().max(read.remade_ms.saturating_add(1)),
         },
     };
-    Ok(records::replace(node, name, read, &record).await?)
+    Ok(records::replace(node, name, &read, &record).await?)
 }
 
 /// Puts what was written into effect, here and on all members that can be reached.
