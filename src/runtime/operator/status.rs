@@ -40,7 +40,7 @@ impl Operator {
             ("partitions_owned", data.owned),
             ("quarantined_partitions", data.rebuilding),
             ("partitions_unserved", data.unserved),
-            ("isolated", self.node.coordinator().is_isolated().into()),
+            ("isolated", self.is_isolated().into()),
             ("partitions_degraded", data.degraded),
             ("own_writes_lost", data.own_writes_lost),
             ("writes_waiting", data.waiting),
@@ -119,6 +119,11 @@ impl Operator {
             && self
                 .plane
                 .act(|now, effects| self.node.fail_over(now, effects))
+    }
+
+    /// Whether this node hears no majority of the owners of some of its keys.
+    pub fn is_isolated(&self) -> bool {
+        self.node.coordinator().is_isolated()
     }
 
     /// Whether decisions about most keys of this node need a majority that the node does not reach.

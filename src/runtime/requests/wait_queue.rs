@@ -96,7 +96,7 @@ impl InQueue {
     /// The index of the first key that has an element for the client now.
     ///
     /// # Errors
-    /// An earlier key holds another type.
+    /// An earlier key holds another type; or no key has an element, but a primary has not answered.
     pub async fn look(&mut self) -> Result<Option<usize>, RequestError> {
         let (requests, place) = (self.requests.get(), self.place);
         let mut asked = Vec::new();
@@ -110,14 +110,16 @@ impl InQueue {
                 asked.push((at, seat.own(requests, place).ask(QueueStep::Look)));
             }
         }
+        let mut outcome = Ok(None);
         for (at, asked) in asked {
             match asked.wait().await {
                 Reply::Exists(true) => return Ok(Some(at)),
                 Reply::Failed(error) if !error.is_passing() => return Err(error),
+                Reply::Failed(error) => outcome = Err(error),
                 _ => {}
             }
         }
-        Ok(None)
+        outcome
     }
 
     /// Waits until a key has an element for the client, whoever its primary is by then. Returns the

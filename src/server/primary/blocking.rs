@@ -28,8 +28,11 @@ const AWAITED_KEYS_MAX: usize = 16_384;
 const ATTEMPT_AGAIN: Duration = Duration::from_millis(50);
 
 /// The least time that the primary has to say whether a key has an element, however short the
-/// client's timeout is: more than the round trips between any two places.
-const LOOK_WAIT_MIN: Duration = Duration::from_secs(1);
+/// client's timeout is. A null reply means that the keys were empty, so this outlasts a failover.
+const LOOK_WAIT_MIN: Duration = Duration::from_secs(3);
+
+/// The least time for the primary on a node that hears no majority, and so expects no failover.
+const ISOLATED_LOOK_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// What a blocked client tries, again and again.
 pub trait Attempt: Send + 'static {
@@ -87,7 +90,8 @@ pub fn check_awaited(keys: usize) -> Result<(), Failure> {
 /// deadline comes first, or the client has gone or is unblocked. After a wait, the user must still have
 /// the rights for `args`.
 ///
-/// While there is no primary, only an attempt that cannot be given up outlasts the deadline.
+/// While there is no primary, an attempt that cannot be given up outlasts the deadline. So does a client whose
+/// keys have not been found empty, for a few seconds.
 pub fn block<A: Attempt>(
     context: &Context<'_>,
     args: &Args,
@@ -106,10 +110,8 @@ pub fn block<A: Attempt>(
     let work = async move {
         let gone = client.gone();
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker().block());
-        let mut called = match &mut queues {
-            Some(queues) => first_look(queues, deadline).await?,
-            None => Some(0),
-        };
+        let mut deadline = WaitDeadline::new(driver.node(), deadline);
+        let mut called = first_look(queues.as_mut(), &mut deadline).await?;
         let mut blocked: Option<BlockedClient> = None;
         loop {
             let mut has_failed = false;
@@ -119,17 +121,19 @@ pub fn block<A: Attempt>(
                 {
                     permit(&mut driver.context(), call)?;
                 }
-                let end = deadline.filter(|_| attempt.may_give_up());
+                let end = deadline.at.filter(|_| attempt.may_give_up());
                 let asked = partitions.get(key..=key).filter(|_| A::IS_ORDERED);
                 let end = until_stranded(driver.node(), asked.unwrap_or(&partitions), end);
-                let Some(result) =
-                    before(end, run_in_lane(&driver, &mut attempt, &keys, key)).await
-                else {
+                let run = run_in_lane(&driver, &mut attempt, &keys, key);
+                let Some(result) = before(end, run).await else {
                     break;
                 };
                 match result {
                     Err(failure) if outlasts(&attempt, &failure) => has_failed = true,
-                    Ok(answer) if answer.is_null() => tokio::task::yield_now().await,
+                    Ok(answer) if answer.is_null() => {
+                        deadline.note_empty_keys();
+                        tokio::task::yield_now().await;
+                    }
                     // The client has gone. Put the item back, because writing the reply would
                     // succeed although nobody reads it.
                     _ if blocked.is_some() && gone.is_cancelled() && attempt.withdraw() => break,
@@ -160,7 +164,7 @@ pub fn block<A: Attempt>(
                 ending = unblocked.get_or_insert_with(|| client.unblocker().block()) => {
                     break ending.unwrap_or(Ok(()))?;
                 }
-                () = until(deadline) => break,
+                () = until(deadline.at) => break,
                 key = next => Some(key),
             };
         }
@@ -169,14 +173,44 @@ pub fn block<A: Attempt>(
     Outcome::Later(Box::pin(work), Wait::Long)
 }
 
-/// The key that has an element for this client already, if any.
+/// When a blocked client gets a null reply.
+struct WaitDeadline {
+    at: Option<Instant>,
+    /// The end of the client's timeout, which holds only when its keys are known to have been empty.
+    timeout_at: Option<Instant>,
+}
+
+impl WaitDeadline {
+    fn new(node: &Handle, timeout_at: Option<Instant>) -> Self {
+        let wait_min = if node.operator().is_isolated() {
+            ISOLATED_LOOK_WAIT_MIN
+        } else {
+            LOOK_WAIT_MIN
+        };
+        let at = timeout_at.map(|at| at.max(Instant::now() + wait_min));
+        Self { at, timeout_at }
+    }
+
+    fn note_empty_keys(&mut self) {
+        self.at = self.timeout_at;
+    }
+}
+
+/// The key to try first, if any. A client without `queues` tries at once.
 async fn first_look(
-    queues: &mut InQueue,
-    deadline: Option<Instant>,
+    queues: Option<&mut InQueue>,
+    deadline: &mut WaitDeadline,
 ) -> Result<Option<usize>, Failure> {
-    let end = deadline.map(|at| at.max(Instant::now() + LOOK_WAIT_MIN));
-    let looked = before(until(end), queues.look()).await;
-    Ok(looked.unwrap_or(Ok(None))?)
+    let Some(queues) = queues else {
+        return Ok(Some(0));
+    };
+    match before(until(deadline.at), queues.look()).await {
+        Some(Ok(Some(key))) => return Ok(Some(key)),
+        Some(Ok(None)) => deadline.note_empty_keys(),
+        Some(Err(error)) if !error.is_passing() => return Err(error.into()),
+        Some(Err(_)) | None => {}
+    }
+    Ok(None)
 }
 
 /// Whether a blocked client goes on waiting after this failure.

@@ -149,6 +149,24 @@ fn clients_are_served_in_their_order_also_by_the_next_primary() {
 }
 
 #[test]
+fn a_short_timeout_does_not_hide_the_items_while_the_primary_is_replaced() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let node = &cluster.nodes[1];
+    for line in ["RPUSH list a", "RPUSH source b", "ZADD scores 1 c"] {
+        assert_eq!(call(node, line), Value::Integer(1));
+    }
+    cluster.nodes[0].signal("STOP");
+    let [mut popped, mut moved, mut scored] = [
+        "BLPOP list 0.01",
+        "BLMOVE source target LEFT LEFT 0.01",
+        "BZPOPMIN scores 0.01",
+    ]
+    .map(|line| Sent::to(node, line));
+    let first_lines = [popped.lines(1), moved.lines(1), scored.lines(1)];
+    assert_eq!(first_lines, ["*2", "$1", "*3"]);
+}
+
+#[test]
 fn crowds_of_idle_clients_are_served_in_their_order_also_by_the_next_primary() {
     let mut cluster = primary_first(settled_cluster(3, 3));
     let block = |n: usize| {
