@@ -312,16 +312,13 @@ fn reached(view: &View, noted: &Noted, have: &BTreeMap<Share, bool>) -> Reached 
     };
     for (partition, Dot { actor, .. }) in last_writes(noted) {
         let mut holders = owners(view, partition);
+        // The actor of a Raft group is no node, and the node of another actor may have failed or handed its
+        // copy over. This node then takes its place, or else any owner that has the writes.
+        let acceptor = [actor.node, view.me]
+            .into_iter()
+            .find(|id| holders.contains(id));
         holders.retain(|owner| have.get(&(partition, actor, *owner)) == Some(&true));
-        // The actor of a Raft group is not a node. Its writes count as accepted by this node if
-        // that is an owner, and otherwise by any owner that has them.
-        let acceptor = if view.members.contains(&actor.node) {
-            Some(actor.node)
-        } else if actor.node == view.me || view.group(partition).is_owner {
-            Some(view.me)
-        } else {
-            holders.first().copied()
-        };
+        let acceptor = acceptor.or(holders.first().copied());
         reached.accepted &= acceptor.is_some_and(|node| holders.remove(&node));
         reached.others = reached.others.min(holders.len());
     }

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use netdb_resp::Value;
 
 use crate::support::client::text;
-use crate::support::reshard::{owners, settled_cluster};
+use crate::support::reshard::{await_death, owners, settled_cluster};
 use crate::support::{Cluster, LATER, Node, eventually, same};
 
 fn on_disks(accepted: i64, others: i64) -> Value {
@@ -80,6 +80,29 @@ fn writes_that_another_node_accepted_are_counted_alike() {
     assert_eq!(connection.call(&["WAIT", "2", "50"]), Ok(Value::Integer(1)));
     let on_both = connection.call(&["WAITAOF", "1", "1", "0"]);
     assert_eq!(on_both, Ok(on_disks(1, 1)));
+}
+
+#[test]
+fn another_owner_takes_the_place_of_one_that_accepted_a_write_and_died() {
+    let mut cluster = settled_cluster(4, 3);
+    let node = &cluster.nodes[0];
+    let mut connection = node.connect();
+    for n in 0..200 {
+        assert_eq!(
+            connection.call(&["SET", &format!("key{n}"), "v"]),
+            Ok(Value::ok())
+        );
+    }
+    assert_eq!(
+        connection.call(&["WAITAOF", "1", "2", "0"]),
+        Ok(on_disks(1, 2))
+    );
+    cluster.nodes[1].kill();
+    await_death(&cluster.nodes[0], "n2");
+    assert_eq!(
+        connection.call(&["WAITAOF", "1", "1", "0"]),
+        Ok(on_disks(1, 1))
+    );
 }
 
 #[test]
