@@ -32,8 +32,8 @@ use crate::settings::LiveSettings;
 use crate::transport::links::Links;
 use crate::transport::stream::SILENCE_MAX;
 
-/// How long a survey waits for a silent member that membership suspects. By then the member has
-/// also missed a heartbeat; either sign alone may be a lost datagram or a short stall.
+/// How long a survey waits for a silent member that membership suspects, or that renews no lease. By then
+/// the member has also missed a heartbeat; either sign alone may be a lost datagram or a short stall.
 const SUSPECT_SILENCE_MAX: Duration = Duration::from_millis(600);
 
 /// How often a survey that waits looks for members that have gone.
@@ -304,6 +304,7 @@ impl Surveys {
             let roster = self.members.snapshot();
             let known = roster.members.get(&member);
             known.is_some_and(|known| known.state == State::Alive)
+                && !self.node.copies().is_late(member)
         };
         self.links.is_up(member)
             && (silence < SUSPECT_SILENCE_MAX || silence < silence_max && is_trusted())

@@ -109,6 +109,11 @@ impl Copies {
         self.leases.has_retired()
     }
 
+    /// Whether a member leaves this node's requests for a lease unanswered.
+    pub fn is_late(&self, member: NodeId) -> bool {
+        self.leases().late().contains(&member)
+    }
+
     /// Which copies may lack a part of a bundle.
     pub fn bundle_parts(&self) -> &BundleParts {
         &self.bundle_parts
