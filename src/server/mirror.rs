@@ -98,7 +98,7 @@ pub struct SystemMirror<R> {
     /// Held while records are read again, so that an older reading never replaces a newer one.
     reading: tokio::sync::Mutex<()>,
     notice: Notify,
-    /// How many changes of single records the node has reported, and how many of those are in effect.
+    /// How many changes the node has reported, and how many of those are in effect.
     reported: AtomicU64,
     applied: AtomicU64,
 }
@@ -181,7 +181,7 @@ impl<R: SystemRecord> SystemMirror<R> {
     pub(super) fn changed(&self, name: Option<Bytes>) {
         let state = &mut *self.state.lock();
         state.changes += 1;
-        (self.reported).fetch_add(name.is_some().into(), Ordering::SeqCst);
+        self.reported.fetch_add(1, Ordering::SeqCst);
         let stale_max = STALE_MAX + state.records.by_name().len();
         let name = name.filter(|_| state.stale.len() < stale_max);
         state.stale.insert(name, state.changes);
