@@ -11,6 +11,7 @@
 //! Deliberately absent: repetition. A member that is not reached now never gets the question.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -293,6 +294,20 @@ impl Surveys {
         let sent = self.links.send(to, PeerMessage::Survey(message));
         sent.inspect_err(|message| self.counters.dropped(message))
             .is_ok()
+    }
+
+    /// Waits for the `work` of a member, for as long as that member shows signs of life. Returns false if
+    /// the member is alive, and takes longer than a write may.
+    pub(crate) async fn await_member(&self, member: NodeId, work: impl Future) -> bool {
+        let mut work = pin!(work);
+        // A count of looks leaves out a stall of this process, which a deadline would include.
+        for _ in 0..=self.settings.write_timeout().as_millis() / LOOK_AGAIN.as_millis() {
+            if !self.may_answer(member, SILENCE_MAX) || timeout(LOOK_AGAIN, &mut work).await.is_ok()
+            {
+                return true;
+            }
+        }
+        false
     }
 
     /// Whether an answer of this member can still be expected.

@@ -223,8 +223,8 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(self.fresh(node).await?.bytes())
     }
 
-    /// One record, as all reachable members together have it.
-    pub(super) async fn ask_all(
+    /// A record that this node has just lacked. Without a lease, all reachable members are asked.
+    pub(super) async fn look_again(
         &self,
         node: &Handle,
         name: &[u8],
@@ -232,23 +232,26 @@ impl<R: SystemRecord> SystemMirror<R> {
         if is_nowhere(node) {
             return Ok(None);
         }
+        if node.requests().has_system_lease() {
+            return Self::read(node, ConsistencyLevel::One, name).await;
+        }
         Self::read(node, ConsistencyLevel::All, name).await
     }
 
     /// The first wanted record among those of members that are ahead of this node. If none is
-    /// ahead, this costs one round trip.
+    /// ahead, this costs one round trip, and with a lease nothing.
     pub(super) async fn search_others(
         &self,
         node: &Handle,
         is_wanted: impl Fn(&R) -> bool,
     ) -> Result<Option<R>, RequestError> {
-        if is_nowhere(node) {
+        if is_nowhere(node) || node.requests().has_system_lease() {
             return Ok(None);
         }
         let ahead = node.requests().ahead_in_system().await?;
         for name in Self::names_on(node, &ahead).await? {
             // All copies are merged, so a member that has missed a deletion brings nothing back.
-            if let Some(record) = self.ask_all(node, &name).await?.filter(&is_wanted) {
+            if let Some(record) = self.look_again(node, &name).await?.filter(&is_wanted) {
                 return Ok(Some(record));
             }
         }
@@ -412,8 +415,8 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(read)
     }
 
-    /// Begins to set a record on all reachable members, or to delete it there. With a `context`, only
-    /// those versions are replaced. The result tells whether all of them have confirmed the write.
+    /// Begins to set or to delete a record for the whole cluster. With a `context`, only those versions
+    /// are replaced.
     pub(super) fn write(
         node: &Handle,
         durability: Durability,
@@ -430,18 +433,7 @@ impl<R: SystemRecord> SystemMirror<R> {
             },
             None => Request::Delete { key, context },
         };
-        let level = Consistency {
-            write: ConsistencyLevel::All,
-            durability,
-            ..node.settings().consistency()
-        };
-        let submitted = node.requests().submit_at(level, request);
-        async {
-            match submitted.wait().await {
-                Reply::Stored(_) | Reply::Deleted(_) => Ok(()),
-                other => Err(failure(other)),
-            }
-        }
+        node.requests().write_system(durability, request)
     }
 
     fn ask(node: &Handle, read: ConsistencyLevel, name: &[u8]) -> Submitted {

@@ -342,7 +342,7 @@ impl Coordinator {
     }
 
     /// Lets the partitions of held requests go before the others in which the copies are far behind.
-    /// Every command waits for the system partition.
+    /// The system partition is always fetched, because no command begins before that copy is current.
     fn fetch_held_first(&self, call: &mut Call<'_>) {
         if self.held_count.load(Ordering::SeqCst) == 0 {
             return;

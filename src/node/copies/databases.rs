@@ -22,6 +22,11 @@ impl Copies {
         self.leases().is_current(Some(SYSTEM), arrived) || self.gate().has_missed()
     }
 
+    /// Whether the system partition is current by a lease, and not merely used as it is.
+    pub fn has_system_lease(&self, now: Instant) -> bool {
+        self.leases().has_lease(SYSTEM, now)
+    }
+
     /// The order of the databases. `release` must give up any shard lock that the caller holds; it
     /// is called only if the order has to be read again.
     pub fn database_order(&self, release: impl FnOnce()) -> DatabaseOrder {

@@ -263,6 +263,14 @@ impl Leases {
         until.is_none_or(|until| micros(arrived) < until.load(Ordering::Acquire))
     }
 
+    /// Whether other owners promise that the copy of a partition is current.
+    pub(crate) fn has_lease(&self, id: PartitionId, now: Instant) -> bool {
+        let until = self
+            .of(id)
+            .map(|of| of.current_until.load(Ordering::Acquire));
+        until.is_some_and(|until| micros(now) < until && until != encoded(Some(FOREVER)))
+    }
+
     /// The time since the copy of a partition was last current; none if this node is isolated.
     pub(crate) fn staleness(&self, now: Instant, id: PartitionId) -> Option<Duration> {
         // An isolated copy counts as current. The lock keeps the two facts from changing one by one.

@@ -221,16 +221,15 @@ impl Requests<'_> {
         }
     }
 
-    /// Reads the order of databases from a majority, changes it, and stores it on the disks of all
-    /// reachable members. Of concurrent changes, the last one wins.
+    /// Reads the order of databases from a majority, changes it, and stores it on
+    /// disk. Of concurrent changes, the last one wins.
     pub async fn reorder_databases(
         self,
         change: impl FnOnce(DatabaseOrder) -> DatabaseOrder,
     ) -> Result<(), RequestError> {
         let level = Consistency {
             read: ConsistencyLevel::Quorum,
-            write: ConsistencyLevel::All,
-            durability: Durability::Always,
+            ..Consistency::default()
         };
         let key = database_order_key();
         let inspect = Request::Inspect { key: key.clone() };
@@ -247,10 +246,8 @@ impl Requests<'_> {
             value: change(before.unwrap_or_default()).to_string().into(),
             context: Some(read.context.into()),
         };
-        match self.submit_at(level, put).wait().await {
-            Reply::Stored(_) => self.learn_database_order().await,
-            other => Err(failure(other)),
-        }
+        self.write_system(Durability::Always, put).await?;
+        self.learn_database_order().await
     }
 }
 

@@ -40,6 +40,7 @@ use crate::plane::turn::Turn;
 use crate::profile::NodeProfile;
 use crate::session::{CausalSession, Waiters};
 use crate::settings::LiveSettings;
+use crate::surveys::Surveys;
 use crate::system::tasks::Tasks;
 use batch::RequestBatch;
 use delivery::WaitingReports;
@@ -55,6 +56,7 @@ pub(crate) struct RequestPath {
     settings: Arc<LiveSettings>,
     store: Arc<Store>,
     counters: Arc<Counters>,
+    surveys: Arc<Surveys>,
     tasks: Tasks,
     waiters: Waiters,
     crowds: Crowds,
@@ -63,7 +65,7 @@ pub(crate) struct RequestPath {
 }
 
 impl RequestPath {
-    pub(crate) fn new(base: &BaseParts, plane: Arc<DataPlane>) -> Self {
+    pub(crate) fn new(base: &BaseParts, plane: Arc<DataPlane>, surveys: Arc<Surveys>) -> Self {
         let BaseParts {
             node,
             profile,
@@ -80,6 +82,7 @@ impl RequestPath {
             settings,
             store,
             counters,
+            surveys,
             tasks,
             waiters: Waiters::default(),
             crowds: Crowds::default(),

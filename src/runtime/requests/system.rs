@@ -1,11 +1,14 @@
 //! The cluster's own data: the system partition, of which every member has a copy.
 
 use bytes::Bytes;
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::placement::{SYSTEM, SYSTEM_KEY};
-use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
+use netdb_node::Holder;
+use netdb_node::request::{
+    Consistency, ConsistencyLevel, Durability, Reply, Request, RequestError,
+};
 
-use super::Requests;
+use super::{Requests, failure};
 use crate::session::CausalSession;
 
 /// Where a node finds the cluster's own data.
@@ -75,7 +78,14 @@ impl Requests<'_> {
             || copies.is_system_current(arrived.unwrap_or_else(|| self.now()))
     }
 
-    /// Waits until [that is so](Self::is_system_current), but no longer than any request waits for a lease.
+    /// Whether a lease shows that this node has all acknowledged changes of the cluster's own data. Then no
+    /// other member need be asked for a record that this node lacks.
+    pub fn has_system_lease(self) -> bool {
+        self.path.node.copies().has_system_lease(self.now())
+    }
+
+    /// Waits until the cluster's own data on this node is [current](Self::is_system_current), but no longer
+    /// than any request waits for a lease.
     pub async fn await_current_system(self, session: Option<&CausalSession>, level: Consistency) {
         if self.is_system_current(session, level) {
             return;
@@ -90,6 +100,53 @@ impl Requests<'_> {
         // A read is held until its copy is current. If it fails, so will the command's own requests.
         let probe = system_names(system_key(b""), None, 1);
         self.submit_at(leased, probe).wait().await;
+    }
+
+    /// Begins a `Put` or a `Delete` of the cluster's own data. Every later command sees the write, except
+    /// on a member of another region that was silent meanwhile.
+    pub fn write_system(
+        self,
+        durability: Durability,
+        request: Request,
+    ) -> impl Future<Output = Result<(), RequestError>> + use<> {
+        let level = Consistency {
+            read: ConsistencyLevel::One,
+            write: ConsistencyLevel::LocalQuorum,
+            durability,
+        };
+        let (submitted, requests) = (self.submit_at(level, request), self.detach());
+        async move {
+            match submitted.wait().await {
+                Reply::Stored(dot) | Reply::Deleted(Some(dot)) => {
+                    requests.get().await_far_members(dot).await
+                }
+                Reply::Deleted(None) => Ok(()),
+                other => Err(failure(other)),
+            }
+        }
+    }
+
+    /// Waits until a write of the cluster's own data is in the other regions, which no lease covers.
+    async fn await_far_members(self, dot: Dot) -> Result<(), RequestError> {
+        let view = self.path.node.view();
+        let group = view.group(SYSTEM);
+        let far = group.reachable_owners.iter().filter(|id| view.is_far(**id));
+        let waits = Vec::from_iter(far.map(|&member| {
+            let wait =
+                self.wait_for_writes(Holder::Owner(member), SYSTEM, DotSet::up_to(dot), None);
+            (member, wait.wait())
+        }));
+        for (member, arrival) in waits {
+            if !self.path.surveys.await_member(member, arrival).await {
+                return Err(RequestError::Unconfirmed {
+                    confirmed: group.near().within_reach(),
+                    needed: group.within_reach(),
+                    waited: self.path.settings.write_timeout(),
+                    dot: Some(dot),
+                });
+            }
+        }
+        Ok(())
     }
 
     /// How many members [`ahead_in_system`](Self::ahead_in_system) would ask now.

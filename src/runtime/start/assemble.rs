@@ -122,7 +122,7 @@ fn parts(base: &BaseParts, ports: ClientPorts) -> Parts {
     let plane = Arc::new(DataPlane::new(base, messages.clone(), surveys.clone()));
     Parts {
         prefetch: Arc::new(PrefetchPool::new(node, store.clone(), tasks.clone())),
-        requests: Arc::new(RequestPath::new(base, plane.clone())),
+        requests: Arc::new(RequestPath::new(base, plane.clone(), surveys.clone())),
         operator: Arc::new(Operator::new(base, plane.clone())),
         lifecycle: Arc::new(Lifecycle::new(base, plane.clone())),
         hooks: ServerHooks::default(),

@@ -144,6 +144,9 @@ pub(super) async fn catch_up(
 /// Puts the changes of users into effect for which commands wait. The commands go on even if that fails.
 pub(crate) async fn apply_reported(node: &Handle, shared: &ServerState) {
     let mirror = &shared.access.mirror;
+    if !mirror.is_behind() {
+        return;
+    }
     let _alone = shared.access.applying.lock().await;
     let reported = mirror.reported();
     if mirror.is_behind() && !is_nowhere(node) {

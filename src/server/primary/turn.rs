@@ -13,6 +13,7 @@ use netdb_resp::{Protocol, Value};
 use netdb_runtime::{Handle, LONG_VALUE_BYTES, aside};
 
 use super::program::{TurnAnswer, TurnProgram, unreadable};
+use crate::access::apply_reported;
 use crate::access::turn_refusals::TurnRefusals;
 use crate::answer::encode_result;
 use crate::driver::Driver;
@@ -35,6 +36,10 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
         Ok(program) => program,
         Err(error) => return node.end_turn(Err(unreadable(error)), false),
     };
+    // The asked node has checked only its own copy of the users and the scripts (R102).
+    let level = node.settings().consistency();
+    node.requests().await_current_system(None, level).await;
+    apply_reported(&node, &shared).await;
     let needs_together = program.needs_together;
     let is_long = program.commands.len() + program.watched.len() > QUICK_STEPS_MAX;
     let refusals = program.user.is_some().then(Arc::<TurnRefusals>::default);

@@ -88,7 +88,7 @@ impl Scripts {
             return Ok(Some(kept));
         }
         // An error counts as a missing script: the client then sends the script again.
-        let asked = self.kept.ask_all(node, sha.as_bytes()).await;
+        let asked = self.kept.look_again(node, sha.as_bytes()).await;
         Ok(asked.ok().flatten().map(Arc::new))
     }
 

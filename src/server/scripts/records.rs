@@ -22,7 +22,7 @@ pub(super) const OVERHEAD_BYTES: usize = 256;
 const NOWHERE: &str = "ERR scripts and functions are kept by the cluster: this node has not joined \
     one yet, or a member is down; NETDB MEMBERS shows them";
 
-/// Sets or deletes records, and waits until all reachable members have that.
+/// Sets or deletes records, for the whole cluster.
 pub async fn write_records<R: ValueRecord>(
     node: &Handle,
     durability: Durability,

@@ -69,7 +69,7 @@ impl<V: SharedValue> SharedSetting<V> {
         self.mirror.follow(node);
     }
 
-    /// `CONFIG SET` of these parts of the value. Afterwards it holds on all reachable members.
+    /// `CONFIG SET` of these parts of the value. Afterwards it holds for the whole cluster.
     pub async fn choose(&self, node: &Handle, parts: SettingParts, value: V) {
         self.change(node, |choices| choices.choose(parts, value, node.wall_ms()));
         if !self.write(node).await {
@@ -158,7 +158,7 @@ impl<V: SharedValue> SharedSetting<V> {
     }
 }
 
-/// Sets or deletes a record on all reachable members. Returns whether they have confirmed it.
+/// Sets or deletes a record for the whole cluster. Returns whether that was confirmed.
 async fn store<V: SharedValue>(
     node: &Handle,
     name: &[u8],

@@ -7,7 +7,8 @@ use netdb_resp::Value;
 
 use super::pubsub::Listener;
 use crate::support::client::{Connection, text};
-use crate::support::reshard::settled_cluster;
+use crate::support::cuttable::Cuttable;
+use crate::support::reshard::{await_group, settled_cluster};
 use crate::support::{Cluster, LATER, Node, SOON, call, eventually, finish, netdb, same};
 
 /// A client of one database.
@@ -166,6 +167,57 @@ fn a_node_that_wakes_has_the_swaps_users_and_scripts_that_it_has_missed() {
     assert_eq!(value, ["v"]);
     assert!(login[0].contains("WRONGPASS"), "{login:?}");
     assert_eq!(is_kept, ["0"]);
+}
+
+/// The write timeout is shorter than the time after which the link to a silent member is given up.
+fn change_shared_records_beside_a_paused_member(regions: [&str; 4]) {
+    let mut cluster = Cluster::new();
+    for region in regions {
+        cluster.add_with(&[&format!("--region={region}"), "--write-timeout=1200ms"]);
+    }
+    cluster.await_whole();
+    let (node, other) = (&cluster.nodes[0], &cluster.nodes[2]);
+    eventually("a primary", LATER, || {
+        same(node.status()?["decisions_primary"].as_str(), "n1")
+    });
+    node.put("k", "v");
+    let mut clients = [(); 3].map(|()| listener(node, &["PING"]));
+    cluster.nodes[3].signal("STOP");
+    let lines = ["SWAPDB 0 1", "ACL SETUSER new on >secret", "FCALL f 0"];
+    for (client, line) in clients.iter_mut().zip(lines) {
+        client.say(&Vec::from_iter(line.split(' '))).unwrap();
+    }
+    let replies = clients.map(|mut client| client.next(LATER).expect("a reply").concat());
+    assert_eq!(replies, ["OK", "OK", "ERR Function not found"]);
+    assert_eq!(text(&ask(&mut client(other, 1), "GET k")), "v");
+    assert_eq!(call(other, "AUTH new secret"), Value::ok());
+}
+
+#[test]
+fn a_paused_member_makes_no_swap_or_change_of_a_user_fail() {
+    change_shared_records_beside_a_paused_member(["eu", "eu", "eu", "eu"]);
+    change_shared_records_beside_a_paused_member(["eu", "eu", "ap", "us"]);
+}
+
+/// The primary hears of the new library only from the third member, after its lease has ended.
+#[test]
+fn a_primary_that_has_missed_a_library_runs_the_new_one() {
+    let nodes = Cuttable::start(3, 3, &[]);
+    let primary = nodes.at(&await_group(&nodes.cluster.nodes));
+    let [loader, caller] = [1, 2].map(|next| (primary + next) % 3);
+    let load = |answer: i64| {
+        let source =
+            format!("#!lua name=l\nredis.register_function('f', function() return {answer} end)");
+        let loaded = nodes.cluster.nodes[loader].call(&["FUNCTION", "LOAD", "REPLACE", &source]);
+        assert_eq!(text(&loaded), "l");
+        assert_eq!(
+            call(&nodes.cluster.nodes[caller], "FCALL f 0"),
+            Value::Integer(answer)
+        );
+    };
+    load(0);
+    nodes.cut(primary, &[loader]);
+    (1..10).for_each(load);
 }
 
 #[test]
