@@ -159,6 +159,7 @@ impl Claims {
             request,
             consistency: Consistency::default(),
             client: None,
+            is_optional: false,
         };
         self.inbox.post(call, GroupInput::Request(proposal));
     }

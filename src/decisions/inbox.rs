@@ -26,6 +26,8 @@ pub struct Proposal {
     pub consistency: Consistency,
     /// Where the reply goes; `None` for a request of the node itself that needs no reply.
     pub client: Option<ReplyTo>,
+    /// Whether a node that is isolated would have made plain writes in place of this decision.
+    pub is_optional: bool,
 }
 
 /// An input for the task that runs decisions.

@@ -4,7 +4,7 @@
 //! message, all of them are sent again in a new *round*. A primary runs a repeated request only if
 //! its log reaches back far enough to show that the request has not run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use netdb_core::clock::NodeId;
@@ -70,6 +70,23 @@ impl OpenProposal {
         self.released_by.is_some()
             || self.proposal.consistency.write != ConsistencyLevel::StrictQuorum
             || context.scope.needs_majority(context.view, false)
+    }
+
+    /// Whether the request is to become plain writes, because this node is isolated (R104). The primary may
+    /// have run the request too, which only a push would show.
+    fn becomes_plain(&self, context: &StepContext<'_>) -> bool {
+        let request = &self.proposal.request;
+        let partition = || request.partition(&context.view.placement.keyspace());
+        self.proposal.is_optional
+            && self.decided.is_none()
+            && (self.exposure == 0 || !request.pushes())
+            && context.replica.is_isolated(Some(partition()))
+            && !context.breaks(InjectedFault::AwaitPrimaryInIsolation)
+    }
+
+    /// Identifies the connection of the request's client.
+    fn lane(&self) -> u64 {
+        self.proposal.client.as_ref().map_or(0, ReplyTo::lane)
     }
 }
 
@@ -201,7 +218,7 @@ impl OpenProposals {
                 proposals.push(SentProposal {
                     number: *number,
                     since: (ask.exposure > 0).then_some(ask.since),
-                    lane: ask.proposal.client.as_ref().map_or(0, ReplyTo::lane),
+                    lane: ask.lane(),
                     consistency: ask.proposal.consistency,
                     request: ask.proposal.request.clone(),
                 });
@@ -412,6 +429,30 @@ impl OpenProposals {
         self.seen.0 = self.seen.1;
     }
 
+    /// Ends the wait of the requests that become plain writes, unless they follow a decision of their
+    /// connection. Only the last request of a connection can be a program whose client runs it again.
+    pub(crate) fn end_optional(&mut self, context: &mut StepContext<'_>) {
+        if !context.replica.is_isolated(None) {
+            return;
+        }
+        let last_of_lane = BTreeMap::from_iter(self.open.iter().map(|(at, ask)| (ask.lane(), *at)));
+        let (mut waiting_lanes, mut ending) = (BTreeSet::new(), Vec::new());
+        for (number, ask) in &self.open {
+            let is_last = last_of_lane.get(&ask.lane()) == Some(number);
+            if ask.becomes_plain(context)
+                && (is_last || ask.proposal.request.is_plain_write())
+                && !waiting_lanes.contains(&ask.lane())
+            {
+                ending.push(*number);
+            } else if ask.lane() != 0 {
+                waiting_lanes.insert(ask.lane());
+            }
+        }
+        for number in ending {
+            self.finish(context, number, None);
+        }
+    }
+
     /// Fails the requests that have waited for `patience` without a sign of the primary.
     pub(crate) fn expire(&mut self, context: &mut StepContext<'_>, patience: Duration) {
         let wait = DECISION_WAIT.max(patience) + context.round_trip * FAILOVER_TRIPS;
@@ -465,6 +506,10 @@ impl OpenProposals {
         let Some(mut ask) = self.take(number) else {
             return;
         };
+        if refusal.is_none() && ask.proposal.request.is_plain_write() && ask.becomes_plain(context)
+        {
+            return context.replica.run_alone(context.call(), ask.proposal);
+        }
         if !ask.may_answer_from_log(context) {
             ask.decided = None;
         }

@@ -89,7 +89,7 @@ pub trait Replica: Send + Sync {
     /// Fetches no further pieces of long pulls until this time.
     fn pause_fetches(&self, _until: Instant) {}
 
-    /// Runs a request of a group of one on the copy itself, and answers it.
+    /// Runs a request on the copy itself, and answers it: in a group of one, or on an isolated node.
     fn run_alone(&self, call: &mut Call<'_>, proposal: Proposal);
 
     /// Answers a turn that a group of one has committed to the copies, with writes of so many bytes.
@@ -175,6 +175,11 @@ pub trait Replica: Send + Sync {
     /// The further time that other nodes get because most of them answer slowly (PROTOCOL R85).
     fn congestion(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Whether this node hears no majority of the owners of a partition, or of any that it owns.
+    fn is_isolated(&self, _id: Option<PartitionId>) -> bool {
+        false
     }
 
     /// Whether a member has lately warned that it hears no majority.

@@ -244,6 +244,10 @@ impl Replica for LocalReplica {
         self.copies.leases().congestion()
     }
 
+    fn is_isolated(&self, id: Option<PartitionId>) -> bool {
+        self.copies.leases().is_isolated(id)
+    }
+
     fn has_warnings(&self) -> bool {
         self.copies.leases().has_warnings()
     }

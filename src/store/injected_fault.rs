@@ -268,4 +268,6 @@ pub enum InjectedFault {
     LeaveSystemUnleased,
     /// N138: after a stall, a node serves its clients as soon as a majority has answered (R103).
     ServeBeforeRelinking,
+    /// N139: a write that was sent to the primary still waits for it when its node is isolated (R104).
+    AwaitPrimaryInIsolation,
 }

@@ -149,6 +149,7 @@ impl RaftGroup {
 
     /// Sends this node's requests, and fails those that have waited for too long.
     pub(crate) fn ask(&mut self, context: &mut StepContext<'_>) {
+        self.proposals.end_optional(context);
         let Some(seat) = &self.seat else {
             return self.proposals.expire(context, Duration::ZERO);
         };

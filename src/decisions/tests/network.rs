@@ -173,6 +173,7 @@ impl Network {
                 ..Consistency::default()
             },
             client: Some(ReplyTo::Here(Waiter::new(number))),
+            is_optional: false,
         };
         self.call(id, |of, call| of.decisions.propose(call, proposal));
         number

@@ -168,7 +168,7 @@ impl<'a> ShardBatch<'a> {
         };
         if role.needs_primary() && !runs_at_once() {
             drop(held.shard);
-            let reply = self.ask_primary(task, request, role);
+            let reply = self.ask_primary(task, request, role, wants_primary);
             self.has_replied |= reply.is_some();
             return reply;
         }
@@ -221,7 +221,13 @@ impl<'a> ShardBatch<'a> {
     }
 
     /// Passes a request to the group, or to the first owner that serves, which may be this node.
-    fn ask_primary(&self, task: &mut Task<'_>, request: Request, role: Role) -> Option<Reply> {
+    fn ask_primary(
+        &self,
+        task: &mut Task<'_>,
+        request: Request,
+        role: Role,
+        wants_primary: bool,
+    ) -> Option<Reply> {
         // A shard without any owner in reach is refused, for decisions as for all else, unless links may open.
         let group = task.group();
         let may_come = task.view.is_unsharded || self.coordinator.copies.leases().awaits_links();
@@ -229,7 +235,10 @@ impl<'a> ShardBatch<'a> {
         if role != Role::Decision || !has_owner {
             return self.coordinator.ask_first_owner(task, request, role);
         }
+        let has_plain_form =
+            matches!(request, Request::Run { .. }) || request.is_plain_write() && !request.counts();
         let proposal = Proposal {
+            is_optional: wants_primary && has_plain_form,
             request,
             consistency: task.consistency,
             client: (task.client)(),

@@ -561,6 +561,8 @@ impl Coordinator {
                     request,
                     consistency,
                     client: (task.client)(),
+                    // A peer that reaches a majority must get no answer from an isolated copy.
+                    is_optional: asker.is_none(),
                 };
                 (self.inbox).post(&mut task.call, GroupInput::Request(proposal));
                 Ok(None)

@@ -103,6 +103,7 @@ impl EvictionProposals {
             request: Request::Evict { key, only_expiring },
             consistency: Consistency::default(),
             client: Some(client),
+            is_optional: false,
         };
         self.inbox.post(call, GroupInput::Request(proposal));
     }

@@ -11,7 +11,7 @@ use super::blocking::{Attempt, block, check_awaited};
 use super::coalescing::Coalescing;
 use super::moves::BlockedMove;
 use super::pipeline::PipelinedCall;
-use super::program::{TurnProgram, may_work_in_steps, stored_keys};
+use super::program::{TurnProgram, is_by_isolation, may_work_in_steps, stored_keys};
 use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::{Code, Failure};
@@ -54,7 +54,9 @@ pub(crate) fn attempt(
     context.release();
     let keys = stored_keys(context, row, args);
     let is_script = row.group == "scripting";
-    let program = TurnProgram::of(context, vec![args.all().to_vec()], is_script);
+    let mut program = TurnProgram::of(context, vec![args.all().to_vec()], is_script);
+    program.is_optional = !row.is_program(args);
+    let node = program.is_optional.then(|| context.node.clone());
     let ran = program.run(context, keys, context.session.pipelined.is_some());
     let in_steps = row.has_steps().then(|| {
         let permit = context.session.causal_session.last_decision().begin();
@@ -63,11 +65,15 @@ pub(crate) fn attempt(
     let shared = Arc::clone(context.shared);
     let cache = context.session.filled_cache().cloned();
     let work = async move {
+        let has_steps = |error: &_| {
+            may_work_in_steps(error)
+                || node
+                    .as_ref()
+                    .is_some_and(|node| is_by_isolation(node, error))
+        };
         match (ran.await, in_steps) {
             (Ok(answer), _) => answer.of_command(&shared, cache.as_ref()),
-            (Err(error), Some((mut call, permit)))
-                if may_work_in_steps(&error) && permit.claim() =>
-            {
+            (Err(error), Some((mut call, permit))) if has_steps(&error) && permit.claim() => {
                 call.run(here).await
             }
             (Err(error), _) => Err(error.into()),

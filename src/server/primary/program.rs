@@ -42,6 +42,9 @@ pub(crate) struct TurnProgram {
     /// Stored keys, with the fingerprints that they must still have.
     pub(crate) watched: Vec<(Bytes, u64)>,
     pub(crate) commands: Vec<Vec<Bytes>>,
+    /// Whether the client makes plain writes in place of the program if its node becomes isolated.
+    #[serde(skip)]
+    pub(crate) is_optional: bool,
 }
 
 /// The result of a program. The ACL refusals of its client are sent behind it.
@@ -99,6 +102,7 @@ impl TurnProgram {
             },
             watched: Vec::new(),
             commands,
+            is_optional: false,
         }
     }
 
@@ -160,9 +164,11 @@ impl ProgramClient {
         });
         let fits = |request: &Request| request.bytes() <= limits.message_bytes;
         let mut request = request.ok().filter(fits);
+        let is_optional = program.is_optional;
         let submit = move |request: Request| {
-            node.requests()
-                .submit_noting(&session, consistency, request)
+            let mut batch = node.requests().batch();
+            batch.decide_writes(is_optional);
+            batch.submit(Some(&session), consistency, request)
         };
         let sent = request.take_if(|_| at_once).map(&submit);
         async move {
@@ -215,6 +221,7 @@ impl LaterProgram {
             // The rights were checked for the client's command, and need not include those of the program.
             program: TurnProgram {
                 user: None,
+                is_optional: true,
                 ..TurnProgram::of(context, Vec::new(), false)
             },
             stored_key: context.stored_key(key.clone()),
@@ -222,17 +229,19 @@ impl LaterProgram {
         })
     }
 
-    /// Runs commands as one, and returns their replies. Returns none, and has changed nothing, where the
+    /// Runs commands as one, and returns their replies. Returns none where the
     /// command is to make [plain writes](crate::spec::CommandFlags::RATHER_AS_ONE).
     pub async fn run(mut self, commands: Vec<Vec<Bytes>>) -> Result<Option<Vec<Value>>, Failure> {
         let (keys, level) = (vec![self.stored_key], self.client.consistency.write);
         if !self.client.node.requests().can_decide(&keys, level) {
             return Ok(None);
         }
-        let shared = Arc::clone(&self.client.shared);
+        let (node, shared) = (self.client.node.clone(), Arc::clone(&self.client.shared));
         self.program.commands = commands;
         let replies = match self.client.run(&self.program, keys, false).await {
-            Err(error) if may_work_in_steps(&error) => return Ok(None),
+            Err(error) if may_work_in_steps(&error) || is_by_isolation(&node, &error) => {
+                return Ok(None);
+            }
             answer => answer?.into_replies(&shared, self.cache.as_ref()),
         };
         let decoded = |reply| Answer::received(reply)?.into_value(Protocol::Resp3);
@@ -265,6 +274,14 @@ pub(crate) fn may_work_in_steps(error: &RequestError) -> bool {
     )
 }
 
+/// Whether a program has failed because its node has become isolated. The primary may have run the program.
+pub(super) fn is_by_isolation(node: &Handle, error: &RequestError) -> bool {
+    matches!(
+        error,
+        RequestError::NoMajority { .. } | RequestError::OwnerSilent { .. }
+    ) && node.operator().is_isolated()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -288,6 +305,7 @@ mod tests {
             },
             watched: vec![("w".into(), 9)],
             commands: vec![vec!["PING".into()]],
+            is_optional: false,
         };
         assert_eq!(
             codec::encode(&program).unwrap(),

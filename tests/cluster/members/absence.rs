@@ -1,7 +1,11 @@
-//! What the other nodes keep for a member that is away.
+//! What the other nodes keep for a member that is away, and what a node serves while the others are away.
+
+use std::thread;
+
+use netdb_resp::Value;
 
 use crate::support::client::fields;
-use crate::support::reshard::await_group;
+use crate::support::reshard::{await_group, primary_first, settled_cluster};
 use crate::support::{Cluster, LATER, Node, call, eventually, same};
 
 /// An eighth of the budget.
@@ -46,4 +50,42 @@ fn the_logs_keep_to_their_share_and_the_member_still_catches_up() {
     eventually("a whole copy", LATER, || {
         same(&absent.status()?["keys"], &WRITES.to_string())
     });
+}
+
+/// The commands wait in the socket of the paused primary, and must not undo later writes when it wakes.
+#[test]
+fn writes_that_wait_for_the_primary_go_on_when_their_node_is_isolated() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let [primary, node, other] = &cluster.nodes[..] else {
+        unreachable!("three nodes");
+    };
+    node.put("session", "old");
+    let commands = [
+        ("EXPIRE session 1000", Value::Integer(1)),
+        ("MSET one old two old", Value::ok()),
+        ("PFADD visitors old", Value::Integer(1)),
+    ];
+    for paused in [primary, other] {
+        paused.signal("STOP");
+    }
+    thread::scope(|scope| {
+        for (line, reply) in commands {
+            let mut client = node.connect();
+            let words = Vec::from_iter(line.split(' '));
+            scope.spawn(move || assert_eq!(client.call(&words), Ok(reply), "{line}"));
+        }
+    });
+    for key in ["session", "one"] {
+        node.put(key, "new");
+    }
+    for paused in [primary, other] {
+        paused.signal("CONT");
+    }
+    await_group(&cluster.nodes);
+    assert_eq!(call(node, "INCR decisions"), Value::Integer(1));
+    for node in &cluster.nodes {
+        for key in ["session", "one"] {
+            node.await_value(key, Some("new"));
+        }
+    }
 }

@@ -731,6 +731,24 @@ fn a_node_that_is_cut_off_goes_on_after_two_seconds_and_says_so() {
     assert!(held.is_ok(), "{held:?}");
 }
 
+#[test]
+fn an_expiry_that_waits_for_the_primary_goes_on_when_its_node_is_isolated() {
+    notices(
+        PROMPT,
+        with(InjectedFault::AwaitPrimaryInIsolation, quiet()),
+        |world| {
+            let [_, _, node] = world.warm_up()?;
+            world.cut_off(node);
+            let waited = world.command(node, Command::Expire)?;
+            if waited > Duration::from_secs(3) {
+                world.fail(PROMPT, format!("EXPIRE took {waited:?}"));
+            }
+            world.step(Fault::Heal);
+            world.pass(20_000)
+        },
+    );
+}
+
 /// The parts of an `MSET` or `MGET` once waited behind the request of another client, and then ran one by
 /// one.
 #[test]

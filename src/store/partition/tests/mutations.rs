@@ -111,6 +111,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::AskFarWithoutLease
         | InjectedFault::LeaveSystemUnleased
         | InjectedFault::ServeBeforeRelinking
+        | InjectedFault::AwaitPrimaryInIsolation
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
