@@ -191,6 +191,11 @@ impl WaitDeadline {
         Self { at, timeout_at }
     }
 
+    /// Whether a look that finds the keys empty would bring the deadline forward.
+    fn awaits_look(&self) -> bool {
+        self.at > self.timeout_at && self.at > Some(Instant::now())
+    }
+
     fn note_empty_keys(&mut self) {
         self.at = self.timeout_at;
     }
@@ -204,11 +209,16 @@ async fn first_look(
     let Some(queues) = queues else {
         return Ok(Some(0));
     };
-    match before(until(deadline.at), queues.look()).await {
-        Some(Ok(Some(key))) => return Ok(Some(key)),
-        Some(Ok(None)) => deadline.note_empty_keys(),
-        Some(Err(error)) if !error.is_passing() => return Err(error.into()),
-        Some(Err(_)) | None => {}
+    while let Some(looked) = before(until(deadline.at), queues.look()).await {
+        match looked {
+            Ok(Some(key)) => return Ok(Some(key)),
+            Ok(None) => deadline.note_empty_keys(),
+            Err(error) if !error.is_passing() => return Err(error.into()),
+            Err(_) => sleep(ATTEMPT_AGAIN).await,
+        }
+        if !deadline.awaits_look() {
+            break;
+        }
     }
     Ok(None)
 }

@@ -156,14 +156,15 @@ fn a_short_timeout_does_not_hide_the_items_while_the_primary_is_replaced() {
         assert_eq!(call(node, line), Value::Integer(1));
     }
     cluster.nodes[0].signal("STOP");
-    let [mut popped, mut moved, mut scored] = [
+    let mut clients = [
         "BLPOP list 0.01",
         "BLMOVE source target LEFT LEFT 0.01",
         "BZPOPMIN scores 0.01",
+        "BLPOP missing 0.01",
     ]
     .map(|line| Sent::to(node, line));
-    let first_lines = [popped.lines(1), moved.lines(1), scored.lines(1)];
-    assert_eq!(first_lines, ["*2", "$1", "*3"]);
+    let first_lines = clients.each_mut().map(|client| client.lines(1));
+    assert_eq!(first_lines, ["*2", "$1", "*3", "*-1"]);
 }
 
 #[test]
