@@ -55,7 +55,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Merges one or more HyperLogLog values into a single key.")
         .keys(Keys::ALL)
         .access(&[&["RW", "access", "insert"], READ_VALUE])
-        .and(flags!(RATHER_AS_ONE))
+        .and(flags!(RATHER_AS_ONE | REPEATABLE))
         .run(merge),
 ];
 

@@ -38,7 +38,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(Keys::ALL)
         .run_in_batch(mget),
     BASE.command("mset", ADD)
-        .and(flags!(RATHER_AS_ONE | WRITES_ARGUMENTS))
+        .and(flags!(RATHER_AS_ONE | REPEATABLE | WRITES_ARGUMENTS))
         .access(&[OVERWRITE])
         .args(DATA)
         .since("1.0.1")
@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .keys(PAIRS)
         .run_in_batch(mset),
     BASE.command("msetex", ADD)
-        .and(flags!(RATHER_AS_ONE | WRITES_ARGUMENTS))
+        .and(flags!(RATHER_AS_ONE | REPEATABLE | WRITES_ARGUMENTS))
         .args(&[NUMKEYS, PAIRED, NX_OR_XX, EXPIRY_OR_KEEPTTL.optional()])
         .since("8.4.0")
         .summary("Sets the string values of one or more keys, with a common expiration time.")

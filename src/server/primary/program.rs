@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use netdb_core::codec;
 use netdb_node::TurnLimits;
-use netdb_node::request::{Consistency, Reply, Request, RequestError};
+use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::{CausalSession, Handle};
 use serde::{Deserialize, Serialize};
@@ -221,7 +221,7 @@ impl LaterProgram {
             // The rights were checked for the client's command, and need not include those of the program.
             program: TurnProgram {
                 user: None,
-                is_optional: true,
+                is_optional: may_repeat_plainly(context),
                 ..TurnProgram::of(context, Vec::new(), false)
             },
             stored_key: context.stored_key(key.clone()),
@@ -237,9 +237,12 @@ impl LaterProgram {
             return Ok(None);
         }
         let (node, shared) = (self.client.node.clone(), Arc::clone(&self.client.shared));
+        let is_optional = self.program.is_optional;
         self.program.commands = commands;
         let replies = match self.client.run(&self.program, keys, false).await {
-            Err(error) if may_work_in_steps(&error) || is_by_isolation(&node, &error) => {
+            Err(error)
+                if may_work_in_steps(&error) || is_optional && is_by_isolation(&node, &error) =>
+            {
                 return Ok(None);
             }
             answer => answer?.into_replies(&shared, self.cache.as_ref()),
@@ -272,6 +275,12 @@ pub(crate) fn may_work_in_steps(error: &RequestError) -> bool {
             | RequestError::OutOfMemory { .. }
             | RequestError::WritesStopped(_)
     )
+}
+
+/// Whether an isolated node takes this client's plain writes. A refusal would claim that nothing has changed,
+/// although the primary may have run the program.
+pub(super) fn may_repeat_plainly(context: &Context<'_>) -> bool {
+    context.consistency().write != ConsistencyLevel::StrictQuorum
 }
 
 /// Whether a program has failed because its node has become isolated. The primary may have run the program.

@@ -60,6 +60,9 @@ bitflags::bitflags! {
         /// that needs no round trip to another region and a majority can be reached; otherwise its
         /// writes are plain ones.
         const RATHER_AS_ONE = 1 << 61;
+        /// The command's plain writes need no primary, and a second run changes nothing. So a node that becomes
+        /// isolated runs the command again, although the primary may have run it.
+        const REPEATABLE = 1 << 58;
         /// The command writes no more than its arguments have.
         const WRITES_ARGUMENTS = 1 << 59;
         /// A transaction with this command must run atomically on the primary, unless it is too

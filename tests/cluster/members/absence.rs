@@ -4,7 +4,8 @@ use std::thread;
 
 use netdb_resp::Value;
 
-use crate::support::client::fields;
+use crate::support::client::{fields, text};
+use crate::support::cuttable::Cuttable;
 use crate::support::reshard::{await_group, primary_first, settled_cluster};
 use crate::support::{Cluster, LATER, Node, call, eventually, same};
 
@@ -88,4 +89,39 @@ fn writes_that_wait_for_the_primary_go_on_when_their_node_is_isolated() {
             node.await_value(key, Some("new"));
         }
     }
+}
+
+/// The primary may have run these commands, so an error must not say that nothing was changed.
+#[test]
+fn a_write_that_an_isolated_node_cannot_repeat_has_an_unknown_result() {
+    let net = Cuttable::start(3, 3, &[]);
+    let primary = net.at(&await_group(&net.cluster.nodes));
+    let [asked, other] = [1, 2].map(|next| (primary + next) % 3);
+    let node = &net.cluster.nodes[asked];
+    node.put("key", "v");
+    let clients = [
+        ("write=quorum", "MOVE key 1"),
+        ("write=strict-quorum", "EXPIRE key 1000"),
+        ("write=strict-quorum", "MSET one 1 two 2"),
+    ]
+    .map(|(level, line)| {
+        let mut client = node.connect();
+        let chosen = client.call(&["NETDB", "CONSISTENCY", level]);
+        assert!(
+            !matches!(chosen, Ok(Value::Error(_)) | Err(_)),
+            "{chosen:?}"
+        );
+        (client, Vec::from_iter(line.split(' ')))
+    });
+    // The node keeps its lease until the second cut, and so sends all commands to the primary.
+    net.cut(asked, &[primary]);
+    thread::scope(|scope| {
+        for (mut client, words) in clients {
+            scope.spawn(move || {
+                let reply = text(&client.call(&words).unwrap());
+                assert!(reply.contains("TIMEOUT"), "{words:?}: {reply}");
+            });
+        }
+        net.cut(asked, &[primary, other]);
+    });
 }
