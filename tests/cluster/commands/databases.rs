@@ -8,7 +8,7 @@ use netdb_resp::Value;
 use super::pubsub::Listener;
 use crate::support::client::{Connection, text};
 use crate::support::cuttable::Cuttable;
-use crate::support::reshard::{await_group, settled_cluster};
+use crate::support::reshard::{owners, settled_cluster};
 use crate::support::{Cluster, LATER, Node, SOON, call, eventually, finish, netdb, same};
 
 /// A client of one database.
@@ -199,25 +199,28 @@ fn a_paused_member_makes_no_swap_or_change_of_a_user_fail() {
     change_shared_records_beside_a_paused_member(["eu", "eu", "ap", "us"]);
 }
 
-/// The primary hears of the new library only from the third member, after its lease has ended.
+/// The primary of a partition keeps the lease of its keys, and has to fetch each library from a third member.
 #[test]
 fn a_primary_that_has_missed_a_library_runs_the_new_one() {
-    let nodes = Cuttable::start(3, 3, &[]);
-    let primary = nodes.at(&await_group(&nodes.cluster.nodes));
-    let [loader, caller] = [1, 2].map(|next| (primary + next) % 3);
+    let nodes = Cuttable::start(4, 3, &[]);
+    let names = owners(&nodes.cluster.nodes[0], "key").1;
+    let [primary, caller, third] = [0, 1, 2].map(|at| nodes.at(&names[at]));
+    let loader = (0..4)
+        .find(|at| ![primary, caller, third].contains(at))
+        .unwrap();
     let load = |answer: i64| {
         let source =
             format!("#!lua name=l\nredis.register_function('f', function() return {answer} end)");
         let loaded = nodes.cluster.nodes[loader].call(&["FUNCTION", "LOAD", "REPLACE", &source]);
         assert_eq!(text(&loaded), "l");
         assert_eq!(
-            call(&nodes.cluster.nodes[caller], "FCALL f 0"),
+            call(&nodes.cluster.nodes[caller], "FCALL f 1 key"),
             Value::Integer(answer)
         );
     };
     load(0);
     nodes.cut(primary, &[loader]);
-    (1..10).for_each(load);
+    (1..30).for_each(load);
 }
 
 #[test]
