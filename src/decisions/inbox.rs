@@ -26,7 +26,8 @@ pub struct Proposal {
     pub consistency: Consistency,
     /// Where the reply goes; `None` for a request of the node itself that needs no reply.
     pub client: Option<ReplyTo>,
-    /// Whether a node that is isolated would have made plain writes in place of this decision.
+    /// Whether plain writes take the place of this decision if its node becomes isolated: it changes an
+    /// expiry, or is a program that its client may run again.
     pub is_optional: bool,
 }
 

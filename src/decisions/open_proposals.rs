@@ -73,15 +73,13 @@ impl OpenProposal {
     }
 
     /// Whether the request is to become plain writes, because this node is isolated (R104). The primary may
-    /// have run the request too, so a push could add its items twice, and the refusal of a strict quorum
-    /// could be untrue.
+    /// have run the request too, so the refusal of a strict quorum could be untrue.
     fn becomes_plain(&self, context: &StepContext<'_>) -> bool {
         let request = &self.proposal.request;
         let partition = || request.partition(&context.view.placement.keyspace());
         self.proposal.is_optional
             && self.proposal.consistency.write != ConsistencyLevel::StrictQuorum
             && self.decided.is_none()
-            && (self.exposure == 0 || !request.pushes())
             && context.replica.is_isolated(Some(partition()))
             && !context.breaks(InjectedFault::AwaitPrimaryInIsolation)
     }

@@ -235,8 +235,7 @@ impl<'a> ShardBatch<'a> {
         if role != Role::Decision || !has_owner {
             return self.coordinator.ask_first_owner(task, request, role);
         }
-        let has_plain_form =
-            matches!(request, Request::Run { .. }) || request.is_plain_write() && !request.counts();
+        let has_plain_form = matches!(request, Request::Run { .. }) || request.rewrites();
         let proposal = Proposal {
             is_optional: wants_primary && has_plain_form,
             request,

@@ -558,11 +558,11 @@ impl Coordinator {
         let outcome = match (fate, asker) {
             (Fate::GoesToPrimary, _) => {
                 let proposal = Proposal {
+                    // A peer that reaches a majority must get no answer from an isolated copy.
+                    is_optional: asker.is_none() && request.rewrites(),
                     request,
                     consistency,
                     client: (task.client)(),
-                    // A peer that reaches a majority must get no answer from an isolated copy.
-                    is_optional: asker.is_none(),
                 };
                 (self.inbox).post(&mut task.call, GroupInput::Request(proposal));
                 Ok(None)
