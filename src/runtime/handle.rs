@@ -23,6 +23,7 @@ use crate::profile::NodeProfile;
 use crate::requests::moment::ReadMoment;
 use crate::requests::{RequestPath, Requests, Scope};
 use crate::settings::LiveSettings;
+use crate::stopwatch::Stopwatch;
 use crate::surveys::{SurveyReturn, Surveys};
 use crate::system::tasks::Tasks;
 use crate::transport::links::Links;
@@ -182,6 +183,11 @@ impl Handle {
     /// during a script or transaction.
     pub fn wall_us(&self) -> u64 {
         self.parts.plane.clock().wall_us()
+    }
+
+    /// Starts to measure a wait for other nodes.
+    pub fn stopwatch(&self) -> Stopwatch {
+        Stopwatch::start(self.parts.plane.node(), self.parts.plane.clock())
     }
 
     /// Calls `work` with a handle for which no key expires until the call returns.

@@ -101,6 +101,7 @@ pub mod saving;
 mod session;
 mod settings;
 mod start;
+mod stopwatch;
 mod surveys;
 pub mod system;
 #[cfg(any(test, feature = "testing"))]
@@ -152,6 +153,7 @@ pub use requests::{Requests, Submitted, failure, reply_of};
 pub use session::{CausalSession, LastDecision, StepsPermit};
 pub use settings::{LiveSettings, Program, UsersFile};
 pub use start::{Starting, start};
+pub use stopwatch::Stopwatch;
 pub use surveys::{Survey, SurveyResult, SurveyReturn, Surveys};
 pub use system::background::{aside, own_task};
 pub use system::descriptors::{clients_within_limit, open_files, raise_open_files_limit};

@@ -114,6 +114,11 @@ impl Copies {
         self.leases().late().contains(&member)
     }
 
+    /// Since when this process has run without a stall.
+    pub fn running_since(&self, now: Instant) -> Instant {
+        self.leases().running_since(now)
+    }
+
     /// Which copies may lack a part of a bundle.
     pub fn bundle_parts(&self) -> &BundleParts {
         &self.bundle_parts

@@ -9,7 +9,7 @@ use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
 use netdb_node::request::StreamWait;
 use netdb_resp::Value;
-use netdb_runtime::{Handle, InQueue};
+use netdb_runtime::{Handle, InQueue, Stopwatch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::access::permit;
@@ -121,9 +121,9 @@ pub fn block<A: Attempt>(
                 {
                     permit(&mut driver.context(), call)?;
                 }
-                let end = deadline.at.filter(|_| attempt.may_give_up());
                 let asked = partitions.get(key..=key).filter(|_| A::IS_ORDERED);
-                let end = until_stranded(driver.node(), asked.unwrap_or(&partitions), end);
+                let end = deadline.passed_without_primary(asked.unwrap_or(&partitions));
+                let end = attempt.may_give_up().then_some(end);
                 let run = run_in_lane(&driver, &mut attempt, &keys, key);
                 let Some(result) = before(end, run).await else {
                     break;
@@ -164,7 +164,7 @@ pub fn block<A: Attempt>(
                 ending = unblocked.get_or_insert_with(|| client.unblocker().block()) => {
                     break ending.unwrap_or(Ok(()))?;
                 }
-                () = until(deadline.at) => break,
+                () = deadline.passed() => break,
                 key = next => Some(key),
             };
         }
@@ -175,29 +175,60 @@ pub fn block<A: Attempt>(
 
 /// When a blocked client gets a null reply.
 struct WaitDeadline {
-    at: Option<Instant>,
+    node: Handle,
     /// The end of the client's timeout, which holds only when its keys are known to have been empty.
     timeout_at: Option<Instant>,
+    /// Runs until the keys have been found empty.
+    looking: Option<Stopwatch>,
 }
 
 impl WaitDeadline {
     fn new(node: &Handle, timeout_at: Option<Instant>) -> Self {
-        let wait_min = if node.operator().is_isolated() {
+        Self {
+            node: node.clone(),
+            timeout_at,
+            looking: Some(node.stopwatch()),
+        }
+    }
+
+    fn note_empty_keys(&mut self) {
+        self.looking = None;
+    }
+
+    /// Whether the client would outstay its timeout, in order to learn whether a key has an element.
+    fn awaits_look(&self) -> bool {
+        let Some((looking, timeout_at)) = self.looking.as_ref().zip(self.timeout_at) else {
+            return false;
+        };
+        let wait_min = if self.node.operator().is_isolated() {
             ISOLATED_LOOK_WAIT_MIN
         } else {
             LOOK_WAIT_MIN
         };
-        let at = timeout_at.map(|at| at.max(Instant::now() + wait_min));
-        Self { at, timeout_at }
+        let left = wait_min.saturating_sub(looking.elapsed());
+        !left.is_zero() && timeout_at < Instant::now() + left
     }
 
-    /// Whether a look that finds the keys empty would bring the deadline forward.
-    fn awaits_look(&self) -> bool {
-        self.at > self.timeout_at && self.at > Some(Instant::now())
+    async fn passed(&self) {
+        match self.timeout_at {
+            Some(at) => sleep_until(at).await,
+            None => pending().await,
+        }
+        while self.awaits_look() {
+            sleep(ATTEMPT_AGAIN).await;
+        }
     }
 
-    fn note_empty_keys(&mut self) {
-        self.at = self.timeout_at;
+    /// Waits until the deadline has passed and one of the partitions has no primary. An attempt that is
+    /// only slow must be allowed to finish, or a client with a short timeout would never get a long
+    /// reply.
+    async fn passed_without_primary(&self, partitions: &[PartitionId]) {
+        let lacks_primary = |id: &PartitionId| self.node.requests().lacks_primary_of(*id);
+        self.passed().await;
+        // A stall of this process makes the client await its look again.
+        while self.awaits_look() || !partitions.iter().any(lacks_primary) {
+            sleep(ATTEMPT_AGAIN).await;
+        }
     }
 }
 
@@ -209,7 +240,7 @@ async fn first_look(
     let Some(queues) = queues else {
         return Ok(Some(0));
     };
-    while let Some(looked) = before(until(deadline.at), queues.look()).await {
+    while let Some(looked) = before(Some(deadline.passed()), queues.look()).await {
         match looked {
             Ok(Some(key)) => return Ok(Some(key)),
             Ok(None) => deadline.note_empty_keys(),
@@ -262,30 +293,16 @@ async fn run_in_lane(
 }
 
 /// The output of `work`, unless the `end` comes first.
-async fn before<T>(end: impl Future<Output = ()>, work: impl Future<Output = T>) -> Option<T> {
+async fn before<T>(
+    end: Option<impl Future<Output = ()>>,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    let Some(end) = end else {
+        return Some(work.await);
+    };
     tokio::select! {
         biased;
         output = work => Some(output),
         () = end => None,
-    }
-}
-
-/// Waits until the deadline has passed and one of the partitions has no primary. An attempt that is
-/// only slow must be allowed to finish, or a client with a short timeout would never get a long
-/// reply.
-async fn until_stranded(node: &Handle, partitions: &[PartitionId], deadline: Option<Instant>) {
-    until(deadline).await;
-    while !partitions
-        .iter()
-        .any(|id| node.requests().lacks_primary_of(*id))
-    {
-        sleep(ATTEMPT_AGAIN).await;
-    }
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => sleep_until(deadline).await,
-        None => pending().await,
     }
 }

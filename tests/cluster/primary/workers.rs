@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::thread;
+use std::time::Duration;
 
 use netdb_resp::Value;
 
@@ -165,6 +166,24 @@ fn a_short_timeout_does_not_hide_the_items_while_the_primary_is_replaced() {
     .map(|line| Sent::to(node, line));
     let first_lines = clients.each_mut().map(|client| client.lines(1));
     assert_eq!(first_lines, ["*2", "$1", "*3", "*-1"]);
+}
+
+#[test]
+fn a_short_timeout_does_not_hide_an_item_from_a_client_whose_node_stalls() {
+    /// Longer than a client waits for a primary.
+    const STALL: Duration = Duration::from_millis(3_500);
+    let cluster = primary_first(settled_cluster(3, 3));
+    let (primary, node) = (&cluster.nodes[0], &cluster.nodes[1]);
+    assert_eq!(call(node, "RPUSH list a"), Value::Integer(1));
+    primary.signal("STOP");
+    let mut client = Sent::to(node, "BLPOP list 0.01");
+    eventually("the node has begun the pop", LATER, || {
+        same(text(&call(node, "CLIENT LIST")).contains("cmd=blpop"), true)
+    });
+    node.signal("STOP");
+    thread::sleep(STALL);
+    node.signal("CONT");
+    assert_eq!(client.lines(1), "*2");
 }
 
 #[test]
