@@ -30,6 +30,7 @@ use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::gossip::members::Members;
 use crate::settings::LiveSettings;
+use crate::stopwatch::Stopwatch;
 use crate::transport::links::Links;
 use crate::transport::stream::SILENCE_MAX;
 
@@ -45,7 +46,7 @@ pub struct Survey {
     surveys: Arc<Surveys>,
     id: u64,
     woken: oneshot::Receiver<()>,
-    began: Instant,
+    stopwatch: Stopwatch,
     /// Members whose links had no room for the question.
     unsent: usize,
 }
@@ -82,34 +83,17 @@ impl Survey {
 
     async fn wait(mut self, silence_max: Duration) -> SurveyResult {
         let (surveys, id) = (&self.surveys, self.id);
-        let late = loop {
-            let open = surveys
-                .table
-                .lock()
-                .open
-                .get(&id)
-                .map(|open| open.awaited.clone());
-            let mut awaited = open.unwrap_or_default();
-            awaited.retain(|member| {
-                let may_answer = surveys.may_answer(*member, silence_max);
-                if !may_answer {
-                    // Stop awaiting this member, so that the last answer of the others wakes this
-                    // task.
-                    surveys.settle(id, *member, None);
-                }
-                may_answer
-            });
-            if awaited.is_empty() || self.began.elapsed() >= surveys.settings.write_timeout() {
-                break awaited.len();
-            }
-            if timeout(LOOK_AGAIN, &mut self.woken).await.is_ok() {
-                break 0;
-            }
+        let mut awaited = 0;
+        let is_expected = || {
+            awaited = surveys.give_up_silent(id, silence_max);
+            awaited > 0
         };
+        let answered = surveys.await_while(&self.stopwatch, &mut self.woken, is_expected);
+        let late = if answered.await { 0 } else { awaited };
         SurveyResult {
             answers: surveys.close(id),
             late: late + self.unsent,
-            waited: self.began.elapsed(),
+            waited: self.stopwatch.elapsed(),
         }
     }
 }
@@ -265,7 +249,7 @@ impl Surveys {
             surveys: self.clone(),
             id,
             woken,
-            began: Instant::now(),
+            stopwatch: self.stopwatch(),
             unsent,
         })
     }
@@ -299,15 +283,43 @@ impl Surveys {
     /// Waits for the `work` of a member, for as long as that member shows signs of life. Returns false if
     /// the member is alive, and takes longer than a write may.
     pub(crate) async fn await_member(&self, member: NodeId, work: impl Future) -> bool {
+        let is_expected = || self.may_answer(member, SILENCE_MAX);
+        self.await_while(&self.stopwatch(), work, is_expected).await
+    }
+
+    /// Waits for `work` while it `is_expected`. Returns false if that takes longer than a write may.
+    async fn await_while(
+        &self,
+        stopwatch: &Stopwatch,
+        work: impl Future,
+        mut is_expected: impl FnMut() -> bool,
+    ) -> bool {
         let mut work = pin!(work);
-        // A count of looks leaves out a stall of this process, which a deadline would include.
-        for _ in 0..=self.settings.write_timeout().as_millis() / LOOK_AGAIN.as_millis() {
-            if !self.may_answer(member, SILENCE_MAX) || timeout(LOOK_AGAIN, &mut work).await.is_ok()
-            {
-                return true;
+        while is_expected() {
+            if stopwatch.elapsed() >= self.settings.write_timeout() {
+                return false;
+            }
+            if timeout(LOOK_AGAIN, &mut work).await.is_ok() {
+                break;
             }
         }
-        false
+        true
+    }
+
+    fn stopwatch(&self) -> Stopwatch {
+        Stopwatch::start(&self.node, self.members.clock())
+    }
+
+    /// Stops awaiting the members that cannot answer a survey, so that the last answer of the others ends
+    /// the survey. Returns how many members are still awaited.
+    fn give_up_silent(&self, id: u64, silence_max: Duration) -> usize {
+        let awaited = (self.table.lock().open.get(&id)).map(|open| open.awaited.clone());
+        let (alive, silent): (Awaitees, Awaitees) = (awaited.into_iter().flatten())
+            .partition(|member| self.may_answer(*member, silence_max));
+        for member in silent {
+            self.settle(id, member, None);
+        }
+        alive.len()
     }
 
     /// Whether an answer of this member can still be expected.
