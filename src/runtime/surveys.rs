@@ -34,8 +34,8 @@ use crate::stopwatch::Stopwatch;
 use crate::transport::links::Links;
 use crate::transport::stream::SILENCE_MAX;
 
-/// How long a survey waits for a silent member that membership suspects, or that renews no lease. By then
-/// the member has also missed a heartbeat; either sign alone may be a lost datagram or a short stall.
+/// How long a survey waits for a member that renews no lease, or that is silent and suspected by the
+/// membership. A shorter absence may be a lost datagram or a short stall.
 const SUSPECT_SILENCE_MAX: Duration = Duration::from_millis(600);
 
 /// How often a survey that waits looks for members that have gone.
@@ -85,7 +85,7 @@ impl Survey {
         let (surveys, id) = (&self.surveys, self.id);
         let mut awaited = 0;
         let is_expected = || {
-            awaited = surveys.give_up_silent(id, silence_max);
+            awaited = surveys.give_up_failed(id, silence_max);
             awaited > 0
         };
         let answered = surveys.await_while(&self.stopwatch, &mut self.woken, is_expected);
@@ -312,11 +312,11 @@ impl Surveys {
 
     /// Stops awaiting the members that cannot answer a survey, so that the last answer of the others ends
     /// the survey. Returns how many members are still awaited.
-    fn give_up_silent(&self, id: u64, silence_max: Duration) -> usize {
+    fn give_up_failed(&self, id: u64, silence_max: Duration) -> usize {
         let awaited = (self.table.lock().open.get(&id)).map(|open| open.awaited.clone());
-        let (alive, silent): (Awaitees, Awaitees) = (awaited.into_iter().flatten())
+        let (alive, failed): (Awaitees, Awaitees) = (awaited.into_iter().flatten())
             .partition(|member| self.may_answer(*member, silence_max));
-        for member in silent {
+        for member in failed {
             self.settle(id, member, None);
         }
         alive.len()
@@ -331,9 +331,11 @@ impl Surveys {
             let roster = self.members.snapshot();
             let known = roster.members.get(&member);
             known.is_some_and(|known| known.state == State::Alive)
-                && !self.node.copies().is_late(member)
         };
+        // Heartbeats still arrive from a member that this node's messages do not reach.
+        let lateness = self.node.copies().lateness(member);
         self.links.is_up(member)
             && (silence < SUSPECT_SILENCE_MAX || silence < silence_max && is_trusted())
+            && lateness.is_none_or(|lateness| lateness.max(silence) < SUSPECT_SILENCE_MAX)
     }
 }

@@ -109,9 +109,9 @@ impl Copies {
         self.leases.has_retired()
     }
 
-    /// Whether a member leaves this node's requests for a lease unanswered.
-    pub fn is_late(&self, member: NodeId) -> bool {
-        self.leases().late().contains(&member)
+    /// For how long a member has left this node's requests for a lease unanswered; none unless it is late.
+    pub fn lateness(&self, member: NodeId) -> Option<Duration> {
+        self.leases().lateness(member)
     }
 
     /// Since when this process has run without a stall.

@@ -97,6 +97,11 @@ impl Giver {
         self.is_late
     }
 
+    /// For how long the giver has not answered, if it is late.
+    pub(super) fn lateness(&self) -> Option<Duration> {
+        self.is_late.then_some(self.silence)
+    }
+
     pub(super) fn round_trip(&self, now: Instant) -> Duration {
         self.round_trip.at(now)
     }

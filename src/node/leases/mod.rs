@@ -378,6 +378,11 @@ impl Leases {
         self.state.lock().late()
     }
 
+    /// For how long a late owner has not answered.
+    pub(crate) fn lateness(&self, id: NodeId) -> Option<Duration> {
+        self.state.lock().lateness(id)
+    }
+
     /// Whether most owners have lately refused this node a promise for longer than one stall would cause.
     pub(crate) fn is_suspected(&self, now: Instant) -> bool {
         self.state.lock().is_suspected(now)

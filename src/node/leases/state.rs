@@ -549,6 +549,10 @@ impl LeaseState {
         late.map(|(id, _)| *id).collect()
     }
 
+    pub(super) fn lateness(&self, id: NodeId) -> Option<Duration> {
+        self.givers.get(&id)?.lateness()
+    }
+
     pub(super) fn is_suspected(&mut self, now: Instant) -> bool {
         let refusing = self.givers.values().filter(|of| of.keeps_refusing(now));
         if refusing.count() > self.givers.len() / 2 {
