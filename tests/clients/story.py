@@ -10,6 +10,7 @@ import time
 
 import redis
 from redis.backoff import ExponentialBackoff
+from redis.cache import CacheConfig
 from redis.retry import Retry
 
 SOON = 20  # seconds; what takes a moment on an idle machine
@@ -17,7 +18,7 @@ addresses, protocol, prefix = sys.argv[1:4], int(sys.argv[4]), sys.argv[5]
 checks = 0
 
 
-def connect(address):
+def connect(address, **options):
     host, port = address.rsplit(":", 1)
     return redis.Redis(
         host=host,
@@ -25,6 +26,7 @@ def connect(address):
         protocol=protocol,
         retry=Retry(ExponentialBackoff(cap=0.5, base=0.05), 20),
         socket_timeout=10,
+        **options,
     )
 
 
@@ -411,6 +413,19 @@ def again(a, b, c):
     listener.close()
 
 
+def client_side_cache(a, b, c):
+    """The library's own cache, which needs RESP3 and checks the name and the version of the server."""
+    if protocol != 3:
+        return
+    k, cached = key("cached"), connect(addresses[0], cache_config=CacheConfig())
+    check("SET", b.set(k, "old"), True)
+    check("GET", cached.get(k), b"old")
+    check("in the cache", cached.get_cache().size, 1)
+    check("SET elsewhere", c.set(k, "new"), True)
+    eventually("invalidated", b"new", lambda: cached.get(k))
+    cached.close()
+
+
 def main():
     a, b, c = (connect(address) for address in addresses)
     for chapter in (
@@ -423,6 +438,7 @@ def main():
         scan_and_pipelines,
         transactions,
         subscriptions,
+        client_side_cache,
         binary,
         errors,
         again,

@@ -158,7 +158,8 @@ fn hello(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         context.session.record.profile().name = name;
     }
     Ok(report::record([
-        ("server", &"netdb"),
+        // redis-py refuses client-side caching with a server of any other name.
+        ("server", &"redis"),
         ("version", &netdb_resp::REDIS_VERSION),
         ("proto", &protocol.number()),
         ("id", &context.session.record.id()),

@@ -117,8 +117,10 @@ async fn hello_chooses_the_dialect() {
         panic!("{hello:?}");
     };
     assert_eq!(pairs[2], (Value::bulk("proto"), Value::Integer(3)));
-    assert_eq!(field(&pairs, "server"), &Value::bulk("netdb"));
-    // Clients choose the commands that they use by this version, which `INFO` shows too.
+    let own_version = Value::bulk(env!("CARGO_PKG_VERSION"));
+    assert_eq!(field(&pairs, "netdb_version"), &own_version);
+    // Clients choose the features that they use by this name and this version.
+    assert_eq!(field(&pairs, "server"), &Value::bulk("redis"));
     assert_eq!(field(&pairs, "version"), &Value::bulk("7.4.0"));
     assert_eq!(peer.call("CLIENT GETNAME").await, Value::bulk("me"));
     assert_eq!(peer.call_line("GET none").await, "_\r\n");
