@@ -34,6 +34,12 @@ pub struct DataType {
     pub event: fn(&CollectionWrite) -> &'static str,
 }
 
+/// Whether a member, or a field with its value, is short enough for a `listpack` of Redis.
+pub fn fits_listpack(name: &[u8], value: &[u8]) -> bool {
+    const PACKED_ELEMENT_BYTES_MAX: usize = 64;
+    name.len().max(value.len()) <= PACKED_ELEMENT_BYTES_MAX
+}
+
 /// Every type.
 pub static DATA_TYPES: [DataType; 6] = [
     DataType {

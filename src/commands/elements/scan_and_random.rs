@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use netdb_core::object::CollectionKind;
 use netdb_node::request::{CollectionRead, Reply, Request};
 use netdb_resp::{ARG_OVERHEAD_BYTES, Value, double_text};
-use netdb_server::data_types::DataType;
+use netdb_server::data_types::{DataType, fits_listpack};
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Arg, Args, BatchContext, Worker};
 use rand::RngExt;
@@ -57,24 +57,35 @@ pub(crate) fn scan(
     })
 }
 
-/// One page, and where the next begins. As in Redis, a small collection is returned whole whatever
-/// the `count`, and in Redis's order: programs rely on both.
+/// One page, and where the next begins. As in Redis, a small collection of short elements is returned whole
+/// whatever the `count`, and in Redis's order: programs rely on both.
 async fn scanned(
     worker: &Worker,
     collection: Collection,
     from: u64,
-    mut count: usize,
+    count: usize,
 ) -> Result<(Elements, Option<u64>), Failure> {
     let small_max = DataType::of(Some(collection.kind)).packed_max;
     let ask = |read| worker.run_part(collection.clone().read(read));
+    let page_of = async |count| {
+        ask(CollectionRead::Page { from, count })
+            .await
+            .map(elements_of)
+    };
+    let mut whole = None;
     if from == 0
         && (count as u64) < small_max
         && let Reply::Number(length) = ask(CollectionRead::Count).await?
         && length <= small_max
     {
-        count = small_max as usize;
+        whole = Some(page_of(small_max as usize).await?).filter(|(all, _)| {
+            all.len() <= count || all.iter().all(|(name, value)| fits_listpack(name, value))
+        });
     }
-    let (mut page, next) = elements_of(ask(CollectionRead::Page { from, count }).await?);
+    let (mut page, next) = match whole {
+        Some(whole) => whole,
+        None => page_of(count).await?,
+    };
     if collection.kind == CollectionKind::SortedSet {
         // The bytes of scores sort as the numbers do.
         page.sort_unstable_by(|(a, score_a), (b, score_b)| (score_a, a).cmp(&(score_b, b)));

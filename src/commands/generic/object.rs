@@ -5,7 +5,7 @@ use netdb_core::eviction::VictimOrder;
 use netdb_core::object::{CollectionKind, Version};
 use netdb_node::request::{Reply, Request};
 use netdb_resp::{Value, parse_i64};
-use netdb_server::data_types::DataType;
+use netdb_server::data_types::{DataType, fits_listpack};
 use netdb_server::failure::Failure;
 use netdb_server::monitoring::KeyUse;
 use netdb_server::spec::{Args, Context, Keys, Outcome, Spec, Worker};
@@ -20,9 +20,6 @@ const EMBEDDED_BYTES_MAX: usize = 44;
 
 /// Most members of a set of integers that Redis stores as an `intset`.
 const INTEGERS_MAX: u64 = 512;
-
-/// Longest member, field or value that Redis stores in a `listpack`.
-const PACKED_ELEMENT_BYTES_MAX: usize = 64;
 
 /// Most bytes of items in a list that is one `listpack`: 8 KiB without its head and its end.
 const PACKED_LIST_BYTES_MAX: usize = 8 * 1024 - 7;
@@ -203,7 +200,7 @@ async fn encoding(
             bytes += packed_bytes(&value);
             is_packed &= match kind {
                 CollectionKind::List => bytes <= PACKED_LIST_BYTES_MAX,
-                _ => name.len().max(value.len()) <= PACKED_ELEMENT_BYTES_MAX,
+                _ => fits_listpack(&name, &value),
             };
         }
     }

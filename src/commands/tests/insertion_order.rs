@@ -46,6 +46,29 @@ async fn a_field_keeps_its_place_until_it_is_deleted() {
     check(peer, "HKEYS d", "y x w v u t s z").await;
 }
 
+/// BullMQ pages through the children of a job in this way.
+#[tokio::test]
+async fn a_small_hash_with_a_long_field_is_scanned_in_pages() {
+    let server = Server::with_defaults().await;
+    let peer = &mut server.connect().await;
+    run(peer, &[&format!("HSET h a 1 b 2 {} 3", "c".repeat(65))]).await;
+    let (mut cursor, mut lengths) = ("0".to_owned(), Vec::new());
+    while lengths.is_empty() || cursor != "0" {
+        let reply = peer
+            .call(&format!("HSCAN h {cursor} COUNT 2 NOVALUES"))
+            .await;
+        let Value::Array(parts) = &reply else {
+            panic!("{reply:?}");
+        };
+        let [Value::Bulk(next), Value::Array(fields)] = &parts[..] else {
+            panic!("{reply:?}");
+        };
+        cursor = String::from_utf8_lossy(next).into_owned();
+        lengths.push(fields.len());
+    }
+    assert_eq!(lengths, [2, 1]);
+}
+
 #[tokio::test]
 async fn an_expired_field_that_is_added_again_comes_last() {
     let server = Server::with_defaults().await;
