@@ -430,7 +430,8 @@ impl OpenProposals {
     }
 
     /// Ends the wait of the requests that become plain writes, unless they follow a decision of their
-    /// connection. Only the last request of a connection can be a program whose client runs it again.
+    /// connection. A program ends only if its connection has sent no later request, because the plain writes
+    /// that replace the program would otherwise take effect after that request.
     pub(crate) fn end_optional(&mut self, context: &mut StepContext<'_>) {
         if !context.replica.is_isolated(None) {
             return;

@@ -223,7 +223,8 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(self.fresh(node).await?.bytes())
     }
 
-    /// A record that this node has just lacked. Without a lease, all reachable members are asked.
+    /// Reads a record from the store, after a search of the mirror has not found it. A node without a lease
+    /// may have missed the record, and so asks all reachable members.
     pub(super) async fn look_again(
         &self,
         node: &Handle,

@@ -134,7 +134,8 @@ impl<'a> RequestBatch<'a> {
         }
     }
 
-    /// Says whether the primary is to run the next writes, behind the client's pending decisions.
+    /// Says whether the primary is to run the next writes, although they could be plain writes. They then
+    /// follow the client's pending decisions, and an isolated node may fall back on their plain form.
     pub fn decide_writes(&mut self, decides: bool) {
         self.decides_writes = decides;
     }
