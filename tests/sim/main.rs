@@ -7,8 +7,8 @@
 //! messages arrive very late; some storms have short dot logs, small messages and rare syncs. A
 //! squall is a shorter and denser storm. In resharding weather, members join, leave, return, are
 //! removed, evicted and replaced, several at once and with rosters that differ. With slow disks,
-//! all processes are killed at once. Members agree on the time only where values expire: nothing
-//! else may depend on it.
+//! all processes are killed at once. In most profiles each node uses its own clock, because only expiry
+//! and the search for the first run of a repeated write (R61) may depend on the agreed time.
 //!
 //! In the profile `queues`, clients are producers and workers (`clients::jobs`). In `marks` they
 //! set bits, add places and let fields expire (`clients::marks`). In `decisions` only a majority
@@ -332,10 +332,16 @@ fn queues_then_calm() {
         "claim that its node gave up",
         "script whose draft was thrown away",
     ];
-    for nodes in [3, 5] {
+    // Only with five nodes is it likely that an owner whose clock has jumped makes a forwarded write
+    // and is cut off. Real nodes agree on the time, and R61 relies on that.
+    for (nodes, agreeing) in [(3, false), (5, true)] {
+        let profile = Profile {
+            agreeing,
+            ..Profile::queues(nodes, None)
+        };
         hold_and_meet(
             &format!("queues on {nodes}"),
-            &Profile::queues(nodes, None),
+            &profile,
             QUEUES_SEEDS,
             &sometimes,
         );

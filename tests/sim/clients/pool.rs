@@ -687,9 +687,9 @@ impl World {
             let of = &mut self.pool.clients[client];
             let call = &mut of.calls[call];
             (call.forward, call.is_repeated) = (Some(forward), call.has_run);
-            // Owners recognise a first run by its timestamp, and these nodes do not agree on the time.
+            // Owners recognise a first run by its timestamp, so they must agree on the time.
             let skews = BTreeSet::from_iter(self.nodes.iter().map(|node| node.skew_ms));
-            of.is_excused |= call.is_repeated && skews.len() > 1;
+            of.is_excused |= call.is_repeated && skews.len() > 1 && !self.plan.profile.agreeing;
         }
     }
 

@@ -16,7 +16,7 @@ use crate::clients::pool::Command::{
     SetField,
 };
 use crate::clients::pool::IGNORED;
-use crate::plan::{Disk, Fault};
+use crate::plan::{Disk, Fault, Profile};
 use crate::world::World;
 use crate::world::group::within_group;
 use crate::world::net::{LINK_DEADLINE, Leak};
@@ -44,9 +44,10 @@ pub(super) fn writes_stay_on(node: usize) -> Option<Leak> {
 }
 
 /// The owner makes a write and fails. A second owner repeats the write, and a client deletes the key.
-/// Then the first owner returns.
-fn delete_a_repeated_write(world: &mut World, fault: Failing) -> Played {
+/// Then the first owner returns. The clock of its machine is ahead by `ms`.
+fn delete_a_repeated_write(world: &mut World, fault: Failing, ms: i64) -> Played {
     let [owner, second, third, outsider] = world.warm_up_sharded()?;
+    world.step(Fault::Jump { node: owner, ms });
     world.net.leak = writes_stay_on(owner);
     world.send_to_pool(0, &[(outsider, Set(2))]);
     world.pass(5)?;
@@ -78,11 +79,23 @@ fn delete_a_repeated_write(world: &mut World, fault: Failing) -> Played {
 fn the_first_run_of_a_repeated_write_must_not_undo_a_deletion() {
     let profiles = with(InjectedFault::KeepFirstRuns, sharded());
     notices(INVARIANT, profiles, |world| {
-        delete_a_repeated_write(world, FAULTS[0])
+        delete_a_repeated_write(world, FAULTS[0], 0)
     });
     for fault in &FAULTS[1..] {
-        let story = |world: &mut World| delete_a_repeated_write(world, *fault);
+        let story = |world: &mut World| delete_a_repeated_write(world, *fault, 0);
         play("first-run", sharded(), story).expect("it holds");
+    }
+}
+
+#[test]
+fn a_first_run_is_recognised_although_the_clock_of_its_machine_is_ahead() {
+    let profile = Profile {
+        agreeing: true,
+        ..sharded()
+    };
+    for fault in FAULTS {
+        let story = |world: &mut World| delete_a_repeated_write(world, fault, 960_000);
+        play("first-run-ahead", profile.clone(), story).expect("it holds");
     }
 }
 
