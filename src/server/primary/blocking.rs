@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
-use netdb_node::request::StreamWait;
+use netdb_node::request::{CollectionRead, Reply, Request, RequestError, StreamWait};
 use netdb_resp::Value;
 use netdb_runtime::{Handle, InQueue, Stopwatch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -111,7 +111,7 @@ pub fn block<A: Attempt>(
         let gone = client.gone();
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker().block());
         let mut deadline = WaitDeadline::new(driver.node(), deadline);
-        let mut called = first_look(queues.as_mut(), &mut deadline).await?;
+        let mut called = first_look(queues.as_mut(), &deadline).await?;
         let mut blocked: Option<BlockedClient> = None;
         loop {
             let mut has_failed = false;
@@ -131,7 +131,10 @@ pub fn block<A: Attempt>(
                 match result {
                     Err(failure) if outlasts(&attempt, &failure) => has_failed = true,
                     Ok(answer) if answer.is_null() => {
-                        deadline.note_empty_keys();
+                        // An ordered client has tried only the key for which it was called.
+                        if !A::IS_ORDERED {
+                            deadline.note_empty_keys();
+                        }
                         tokio::task::yield_now().await;
                     }
                     // The client has gone. Put the item back, because writing the reply would
@@ -144,20 +147,7 @@ pub fn block<A: Attempt>(
                 attempt.begin_to_wait();
                 blocked = Some(BlockedClient::new(&driver.shared().monitor));
             }
-            let (queues, attempt, enqueue) = (&mut queues, &mut attempt, &enqueue);
-            let next = async move {
-                if has_failed {
-                    sleep(ATTEMPT_AGAIN).await;
-                    // Other attempts are repeated only when a primary calls the client.
-                    if !A::IS_ORDERED && attempt.may_give_up() {
-                        return 0;
-                    }
-                }
-                queues
-                    .get_or_insert_with(|| enqueue(attempt))
-                    .called()
-                    .await
-            };
+            let next = next_call(&mut queues, &mut attempt, &enqueue, has_failed);
             called = tokio::select! {
                 biased;
                 () = gone.cancelled() => break,
@@ -165,6 +155,7 @@ pub fn block<A: Attempt>(
                     break ending.unwrap_or(Ok(()))?;
                 }
                 () = deadline.passed() => break,
+                () = deadline.passed_with_empty(&keys, kind), if A::IS_ORDERED => break,
                 key = next => Some(key),
             };
         }
@@ -209,14 +200,45 @@ impl WaitDeadline {
         !left.is_zero() && timeout_at < Instant::now() + left
     }
 
-    async fn passed(&self) {
+    async fn timed_out(&self) {
         match self.timeout_at {
             Some(at) => sleep_until(at).await,
             None => pending().await,
         }
+    }
+
+    async fn passed(&self) {
+        self.timed_out().await;
         while self.awaits_look() {
             sleep(ATTEMPT_AGAIN).await;
         }
+    }
+
+    /// Waits until the client's timeout has passed, and ordinary reads find no element in these stored keys.
+    /// A wait queue cannot show that: it also counts clients that have just popped, or that take from
+    /// another key, and a far primary may lack the writes of this region.
+    async fn passed_with_empty(&self, keys: &[Bytes], kind: CollectionKind) {
+        self.timed_out().await;
+        while !self.are_empty(keys, kind).await {
+            sleep(ATTEMPT_AGAIN).await;
+        }
+    }
+
+    async fn are_empty(&self, keys: &[Bytes], kind: CollectionKind) -> bool {
+        let count = |key: &Bytes| {
+            let (key, ask) = (key.clone(), CollectionRead::Count);
+            self.node.requests().submit(Request::Ask { key, kind, ask })
+        };
+        for counted in Vec::from_iter(keys.iter().map(count)) {
+            let reply = counted.wait().await;
+            if !matches!(
+                reply,
+                Reply::Number(0) | Reply::Failed(RequestError::WrongType)
+            ) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Waits until the deadline has passed and one of the partitions has no primary. An attempt that is
@@ -235,15 +257,14 @@ impl WaitDeadline {
 /// The key to try first, if any. A client without `queues` tries at once.
 async fn first_look(
     queues: Option<&mut InQueue>,
-    deadline: &mut WaitDeadline,
+    deadline: &WaitDeadline,
 ) -> Result<Option<usize>, Failure> {
     let Some(queues) = queues else {
         return Ok(Some(0));
     };
     while let Some(looked) = before(Some(deadline.passed()), queues.look()).await {
         match looked {
-            Ok(Some(key)) => return Ok(Some(key)),
-            Ok(None) => deadline.note_empty_keys(),
+            Ok(called) => return Ok(called),
             Err(error) if !error.is_passing() => return Err(error.into()),
             Err(_) => sleep(ATTEMPT_AGAIN).await,
         }
@@ -252,6 +273,24 @@ async fn first_look(
         }
     }
     Ok(None)
+}
+
+/// Waits until the client is to try again, and returns the index of the key.
+async fn next_call<A: Attempt>(
+    queues: &mut Option<InQueue>,
+    attempt: &mut A,
+    enqueue: &impl Fn(&A) -> InQueue,
+    has_failed: bool,
+) -> usize {
+    if has_failed {
+        sleep(ATTEMPT_AGAIN).await;
+        // Other attempts are repeated only when a primary calls the client.
+        if !A::IS_ORDERED && attempt.may_give_up() {
+            return 0;
+        }
+    }
+    let queues = queues.get_or_insert_with(|| enqueue(attempt));
+    queues.called().await
 }
 
 /// Whether a blocked client goes on waiting after this failure.

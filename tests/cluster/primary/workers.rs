@@ -187,6 +187,30 @@ fn a_short_timeout_does_not_hide_an_item_from_a_client_whose_node_stalls() {
 }
 
 #[test]
+fn a_short_timeout_does_not_hide_the_last_items_from_workers_that_race() {
+    const WORKERS: usize = 30;
+    let cluster = settled_cluster(3, 3);
+    // In the second race, workers lose the item of their first key to each other.
+    for (pop, other_items) in [("BLPOP jobs 0.001", 0), ("BLPOP urgent jobs 0.001", 1)] {
+        for _ in 0..20 {
+            let node = &cluster.nodes[0];
+            call(node, "DEL jobs urgent");
+            call(node, &format!("RPUSH jobs{}", " x".repeat(2 * WORKERS)));
+            for _ in 0..other_items {
+                call(node, "RPUSH urgent y");
+            }
+            let pop_twice = |n| Sent::to(&cluster.nodes[n % 3], &format!("{pop}\r\n{pop}"));
+            for mut worker in Vec::from_iter((0..WORKERS).map(pop_twice)) {
+                for _ in 0..2 {
+                    assert_eq!(worker.lines(1), "*2", "{pop}");
+                    worker.lines(4);
+                }
+            }
+        }
+    }
+}
+
+#[test]
 fn crowds_of_idle_clients_are_served_in_their_order_also_by_the_next_primary() {
     let mut cluster = primary_first(settled_cluster(3, 3));
     let block = |n: usize| {
