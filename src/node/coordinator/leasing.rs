@@ -11,8 +11,8 @@ use netdb_core::placement::{PartitionId, SYSTEM, SplitRule};
 use netdb_decisions::{GroupInput, Proposal};
 use netdb_replication::{
     BACKLOG_WAIT, Call, Consistency, ConsistencyLevel, CopyState, Effect, Input, LATE_AFTER,
-    LeaseAnswer, LeaseMessage, LeaseRequest, Note, Ordered, OrderedGuard, OwnerSets, Rank, Reply,
-    ReplyTo, Request, RequestError, SnapshotProgress, View, WriteWait,
+    LeaseAnswer, LeaseMessage, LeaseRequest, Note, Ordered, OrderedGuard, OwnerSets, QueueStep,
+    Rank, Reply, ReplyTo, Request, RequestError, SnapshotProgress, View, WriteWait,
 };
 use netdb_store::{Authorship, InjectedFault, Partition};
 
@@ -53,9 +53,11 @@ impl Leasing {
     }
 }
 
-/// Whether a request uses data, and so needs a lease unless its client has chosen `write=one`.
+/// Whether a request uses data, and so needs a lease unless its client has chosen `write=one`. A client
+/// that waits in a queue needs none, because a late write calls the client too.
 pub(super) fn is_leased(request: &Request, consistency: Consistency) -> bool {
-    consistency.write != ConsistencyLevel::One && !matches!(request, Request::WaitQueue { .. })
+    let only_waits = matches!(request, Request::WaitQueue { step, .. } if *step != QueueStep::Look);
+    consistency.write != ConsistencyLevel::One && !only_waits
 }
 
 /// What becomes of a held request.

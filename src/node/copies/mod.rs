@@ -340,11 +340,13 @@ impl Copies {
         }
     }
 
-    /// Whether this node has a copy of the partition of `key`, and that shows nothing under it.
-    pub fn lacks_key(&self, key: &Bytes, wall_ms: u64) -> bool {
+    /// Whether this node has a current copy of the partition of `key`, which shows nothing under the key.
+    pub fn lacks_key(&self, key: &Bytes, now: Now) -> bool {
         let id = self.keyspace().partition_of(key);
-        let is_lacking = |copy: &Partition| matches!(copy.keys().shown(key, wall_ms), Ok(None));
-        self.view().group(id).is_owner && self.copy_is(id, is_lacking)
+        let is_lacking = |copy: &Partition| matches!(copy.keys().shown(key, now.wall_ms), Ok(None));
+        self.view().group(id).is_owner
+            && self.leases().is_current(Some(id), now.mono)
+            && self.copy_is(id, is_lacking)
     }
 
     /// Notes a read for eviction. Those that only ask whether a key is there do not count, as in Redis.

@@ -99,12 +99,12 @@ impl InQueue {
     /// An earlier key holds another type; or no key has an element, but a primary has not answered.
     pub async fn look(&mut self) -> Result<Option<usize>, RequestError> {
         let (requests, place) = (self.requests.get(), self.place);
-        let mut asked = Vec::new();
+        let (mut asked, now) = (Vec::new(), requests.path.plane.clock().now());
         for (at, seat) in self.seats.iter_mut().enumerate() {
             // If this copy lacks the key, the primary need not be asked: any element on its way
             // here belongs to the clients that came earlier.
             let copies = requests.path.node.copies();
-            if seat.is_crowded && copies.lacks_key(&seat.key.stored(requests), requests.wall_ms()) {
+            if seat.is_crowded && copies.lacks_key(&seat.key.stored(requests), now) {
                 seat.summons = Some(requests.share_place(&seat.key, place));
             } else {
                 asked.push((at, seat.own(requests, place).ask(QueueStep::Look)));

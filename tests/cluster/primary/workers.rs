@@ -211,6 +211,35 @@ fn a_short_timeout_does_not_hide_the_last_items_from_workers_that_race() {
 }
 
 #[test]
+fn a_node_that_wakes_pops_from_the_first_key_that_has_an_item() {
+    // The primary would ask its own copy, and so would a node whose idle clients share a place.
+    for (waking, idle) in [(0, 0), (1, 9)] {
+        let cluster = primary_first(settled_cluster(3, 3));
+        let (node, other) = (&cluster.nodes[waking], &cluster.nodes[2]);
+        call(other, &format!("RPUSH jobs{}", " x".repeat(100)));
+        let _crowd = Vec::from_iter((0..idle).map(|_| Sent::blocked(node, "BLPOP urgent 0")));
+        let mut client = Sent::to(node, "PING");
+        assert_eq!(client.lines(1), "+PONG");
+        node.signal("STOP");
+        eventually("the node has lost its link", LATER, || {
+            same(other.status()?["links_up"].as_str(), "1")
+        });
+        // The backlog of the partition delays the urgent items.
+        for _ in 0..6 {
+            call(
+                other,
+                &format!("RPUSH {{urgent}}:log{}", " x".repeat(5_000)),
+            );
+        }
+        call(other, &format!("RPUSH urgent{}", " x".repeat(100)));
+        let pop = b"BLPOP urgent jobs 0.01\r\n";
+        client.0.get_mut().write_all(pop).unwrap();
+        node.signal("CONT");
+        assert_eq!(client.lines(3), "*2 $6 urgent");
+    }
+}
+
+#[test]
 fn crowds_of_idle_clients_are_served_in_their_order_also_by_the_next_primary() {
     let mut cluster = primary_first(settled_cluster(3, 3));
     let block = |n: usize| {
