@@ -8,6 +8,8 @@ use netdb_node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
 use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{DataType, pop_event};
+use netdb_server::driver::Driver;
+use netdb_server::emptiness::are_empty;
 use netdb_server::failure::Failure;
 use netdb_server::spec::{Args, Blocking, Context, Pace, Pipelining, Worker};
 
@@ -15,6 +17,10 @@ use super::arguments::{at_least, positive, side, timeout};
 use crate::elements::{Collection, Elements};
 use crate::report::array_of;
 use crate::rows::CommandResult;
+
+/// How often a pop tries all its keys. An element that another client moves between two keys without a
+/// pause escapes about every second round.
+const ROUNDS_MAX: usize = 32;
 
 /// What was taken from a collection.
 #[derive(Debug, Default)]
@@ -203,7 +209,7 @@ impl FirstPop {
         Ok(pop)
     }
 
-    /// Tries each key once.
+    /// Tries each key in turn, and again if an element has meanwhile come to a key that was tried.
     pub(crate) fn attempt(self, context: &Context<'_>) -> CommandResult {
         let Blocking { keys, kind, .. } = self.among;
         let keys = context
@@ -211,16 +217,24 @@ impl FirstPop {
             .called_for
             .clone()
             .map_or(keys, |key| vec![key]);
+        let may_miss = keys.len() > 1 && !context.node.is_in_turn();
+        let mut driver = may_miss.then(|| Driver::within(context));
         context.begin(|worker| async move {
-            let (mut pace, tried) = (Pace::begin(), keys.len());
-            for key in keys {
-                pace.step_of(tried).await;
-                let from = Collection { key, kind };
-                let taken = from
-                    .pop(&worker, self.side, self.count.unwrap_or(1))
-                    .await?;
-                if !taken.is_empty() {
-                    return Ok(shown(from, taken, self.count.is_some()));
+            let mut pace = Pace::begin();
+            for _ in 0..ROUNDS_MAX {
+                for key in keys.iter().cloned() {
+                    pace.step_of(keys.len()).await;
+                    let from = Collection { key, kind };
+                    let taken = from
+                        .pop(&worker, self.side, self.count.unwrap_or(1))
+                        .await?;
+                    if !taken.is_empty() {
+                        return Ok(shown(from, taken, self.count.is_some()));
+                    }
+                }
+                let Some(driver) = &mut driver else { break };
+                if are_empty(driver, &keys, kind).await? {
+                    break;
                 }
             }
             Ok(Value::NULL_ARRAY)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
 use netdb_core::placement::PartitionId;
-use netdb_node::request::{CollectionRead, Reply, Request, RequestError, StreamWait};
+use netdb_node::request::StreamWait;
 use netdb_resp::Value;
 use netdb_runtime::{Handle, InQueue, Stopwatch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -16,6 +16,7 @@ use crate::access::permit;
 use crate::access::rights::CommandCall;
 use crate::answer::Answer;
 use crate::driver::Driver;
+use crate::emptiness::are_empty;
 use crate::failure::{Code, Failure};
 use crate::monitoring::BlockedClient;
 use crate::outcome::{Outcome, Wait};
@@ -104,7 +105,8 @@ pub fn block<A: Attempt>(
     // An ACL refusal is logged as one of the connection, not of a script.
     driver.session_mut().is_scripted = false;
     let (id, database) = (client.id(), context.session.database);
-    let (keys, partitions) = stored_keys_of(context, &attempt);
+    let names = Vec::from_iter(attempt.keys().into_iter().map(|(key, _)| key));
+    let (keys, partitions) = stored_keys_of(context, &names);
     let enqueue = move |attempt: &A| node.requests().enqueue(id, database, attempt.keys(), kind);
     let mut queues: Option<InQueue> = A::IS_ORDERED.then(|| enqueue(&attempt));
     let work = async move {
@@ -155,7 +157,7 @@ pub fn block<A: Attempt>(
                     break ending.unwrap_or(Ok(()))?;
                 }
                 () = deadline.passed() => break,
-                () = deadline.passed_with_empty(&keys, kind), if A::IS_ORDERED => break,
+                () = deadline.passed_with_empty(&driver, &names, kind), if A::IS_ORDERED => break,
                 key = next => Some(key),
             };
         }
@@ -214,31 +216,14 @@ impl WaitDeadline {
         }
     }
 
-    /// Waits until the client's timeout has passed, and ordinary reads find no element in these stored keys.
-    /// A wait queue cannot show that: it also counts clients that have just popped, or that take from
-    /// another key, and a far primary may lack the writes of this region.
-    async fn passed_with_empty(&self, keys: &[Bytes], kind: CollectionKind) {
+    /// Waits until the client's timeout has passed, and its keys are empty. A wait queue cannot show that:
+    /// it also counts clients that have just popped, or that take from another key, and a far primary may
+    /// lack the writes of this region.
+    async fn passed_with_empty(&self, driver: &Driver, keys: &[Bytes], kind: CollectionKind) {
         self.timed_out().await;
-        while !self.are_empty(keys, kind).await {
+        while !matches!(are_empty(&mut driver.again(), keys, kind).await, Ok(true)) {
             sleep(ATTEMPT_AGAIN).await;
         }
-    }
-
-    async fn are_empty(&self, keys: &[Bytes], kind: CollectionKind) -> bool {
-        let count = |key: &Bytes| {
-            let (key, ask) = (key.clone(), CollectionRead::Count);
-            self.node.requests().submit(Request::Ask { key, kind, ask })
-        };
-        for counted in Vec::from_iter(keys.iter().map(count)) {
-            let reply = counted.wait().await;
-            if !matches!(
-                reply,
-                Reply::Number(0) | Reply::Failed(RequestError::WrongType)
-            ) {
-                return false;
-            }
-        }
-        true
     }
 
     /// Waits until the deadline has passed and one of the partitions has no primary. An attempt that is
@@ -298,11 +283,10 @@ fn outlasts(attempt: &impl Attempt, failure: &Failure) -> bool {
     failure.code().is_passing() && attempt.outlasts(failure.code())
 }
 
-/// The stored keys of an attempt, and the partition of each.
-fn stored_keys_of(context: &Context<'_>, attempt: &impl Attempt) -> (Vec<Bytes>, Vec<PartitionId>) {
+/// The stored keys of these names, and the partition of each.
+fn stored_keys_of(context: &Context<'_>, names: &[Bytes]) -> (Vec<Bytes>, Vec<PartitionId>) {
     let keyspace = context.node.requests().keyspace();
-    let keys = attempt.keys().into_iter();
-    let stored = keys.map(|(key, _)| context.stored_key(key));
+    let stored = names.iter().map(|name| context.stored_key(name.clone()));
     stored
         .map(|key| (key.clone(), keyspace.partition_of(&key)))
         .unzip()

@@ -211,6 +211,26 @@ fn a_short_timeout_does_not_hide_the_last_items_from_workers_that_race() {
 }
 
 #[test]
+fn a_pop_of_several_keys_finds_an_element_that_moves_between_them() {
+    let cluster = settled_cluster(3, 3);
+    for (add, pop) in [
+        ("RPUSH a x", "LMPOP 2 a b LEFT"),
+        ("ZADD a 1 x", "ZMPOP 2 a b MIN"),
+        ("RPUSH a x", "BLPOP a b 0.001"),
+    ] {
+        for round in 0..40 {
+            call(&cluster.nodes[0], add);
+            let moves = ["RENAME a b", "RENAME b a"].repeat(3).join("\r\n");
+            let mut mover = Sent::to(&cluster.nodes[0], &moves);
+            let first_line = Sent::to(&cluster.nodes[round % 3], pop).lines(1);
+            assert_eq!(first_line, "*2", "{pop}");
+            mover.lines(6);
+            call(&cluster.nodes[0], "DEL a b");
+        }
+    }
+}
+
+#[test]
 fn a_node_that_wakes_pops_from_the_first_key_that_has_an_item() {
     // The primary would ask its own copy, and so would a node whose idle clients share a place.
     for (waking, idle) in [(0, 0), (1, 9)] {
