@@ -411,6 +411,17 @@ fn a_report_outlasts_a_long_search_for_an_owner() {
     hold("queues on 3", &Profile::queues(3, None), [350]);
 }
 
+/// An owner that is behind has got the first run of its own forwarded write. It once asked an owner that lacked
+/// the run, which repeated the write after a worker had popped the job.
+#[test]
+fn an_asker_answers_from_a_first_run_in_its_own_copy() {
+    let profile = Profile {
+        agreeing: true,
+        ..Profile::queues(5, None)
+    };
+    hold("queues on 5", &profile, [300]);
+}
+
 #[test]
 fn journals_and_checkpoints_then_calm() {
     let sometimes = ["checkpoint that ended", "crash amid a checkpoint"];

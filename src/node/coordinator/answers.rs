@@ -6,16 +6,17 @@ use netdb_core::object::Object;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     Call, ConsistencyLevel, Correction, Durability, Effect, ForwardId, Input, PeerMessage,
-    QuestionId, Reply, ReplyTo, RequestError,
+    QuestionId, Reply, ReplyTo, RequestError, View,
 };
 use netdb_store::{InjectedFault, Partition, StoreError};
 
-use super::failover::answer_from_first_run;
+use super::failover::{answer_from_first_run, first_run_to_await, run_in_copy};
 use super::{Coordinator, route};
+use crate::shard::Shard;
 use crate::shard::forward::WAITING_MAX;
 use crate::shard::pending_write::Awaited;
 use crate::shard::quorum::AwaitedWrites;
-use crate::shard::route::{Answer, lacked, reads_key};
+use crate::shard::route::{Answer, PendingForward, lacked, reads_key};
 use crate::shard::task::{Task, WithdrawnWrite, conclude};
 
 impl Coordinator {
@@ -54,6 +55,7 @@ impl Coordinator {
             asked.ran.is_some(),
             (!is_done).then(|| asked.request.clone()),
         );
+        let first_run = asked.first_run.clone().filter(|_| !is_done);
         // A far owner has waited only for its own region, so the write is treated like a far decision.
         let level = asked.consistency.write;
         if let (Some(dot), Ok(reply)) = (written, &answer)
@@ -73,24 +75,47 @@ impl Coordinator {
             route.is_behind |=
                 self.is_stale(group, &request) || lacked(&mut shard, partition, &request).is_some();
         }
-        if let Some(waiting) = shard
-            .forwards
-            .answered(call, &view, route, from, forward.id, answer)
-        {
-            let mut client = Some(waiting.client);
-            let client = &mut || client.take();
-            let task = &mut Task::new(call.again(), partition, waiting.consistency, &view, client);
-            (task.arrived, task.was_forwarded) = (waiting.arrived, true);
-            let after = self.first_run_to_await(&view, waiting.first_run.as_ref());
-            task.withdrawn = WithdrawnWrite::of(forward, waiting.first_run);
-            if answer_from_first_run(&mut shard, task) {
-                return;
-            }
-            let outcome = self.hold(&mut shard, task, waiting.request, after);
-            conclude(task, outcome);
+        // The next owner might lack a run that the copy here has, and repeat the write.
+        let has_run = route.serves
+            && first_run
+                .is_some_and(|run| run_in_copy(&mut shard, view.me, forward, &run).is_some());
+        let returned = if has_run {
+            shard.forwards.take(forward.id)
+        } else {
+            (shard.forwards).answered(call, &view, route, from, forward.id, answer)
+        };
+        if let Some(waiting) = returned {
+            self.take_back(call, &view, &mut shard, forward, waiting);
         }
         drop(shard);
         self.note_own_writes(from, is_visible, written.map(|dot| (partition, dot)));
+    }
+
+    /// Goes on here with a request that this node has forwarded in vain.
+    fn take_back(
+        &self,
+        call: &mut Call<'_>,
+        view: &View,
+        shard: &mut Shard,
+        forward: ForwardId,
+        waiting: PendingForward,
+    ) {
+        let mut client = Some(waiting.client);
+        let client = &mut || client.take();
+        let task = &mut Task::new(
+            call.again(),
+            forward.partition,
+            waiting.consistency,
+            view,
+            client,
+        );
+        (task.arrived, task.was_forwarded) = (waiting.arrived, true);
+        let after = first_run_to_await(self.copies.leases(), view, waiting.first_run.as_ref());
+        task.withdrawn = WithdrawnWrite::of(forward, waiting.first_run);
+        if !answer_from_first_run(shard, task) {
+            let outcome = self.hold(shard, task, waiting.request, after);
+            conclude(task, outcome);
+        }
     }
 
     /// A message to `peer` was not sent: its queue was full or its link is down.

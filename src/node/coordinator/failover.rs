@@ -13,6 +13,7 @@ use netdb_store::InjectedFault;
 
 use super::Coordinator;
 use super::leasing::Fate;
+use crate::leases::Leases;
 use crate::shard::Shard;
 use crate::shard::forward::Forwards;
 use crate::shard::held::HeldRequest;
@@ -84,17 +85,6 @@ impl Coordinator {
             let may_begin_writes = |owner| leases.may_begin_withdrawn(now, owner);
             (shard.lock().forwards).fail_over(call.now(), view, may_begin_writes);
         }
-    }
-
-    /// The writes that a withdrawn request requires here: its first run, if that was reported and its owner
-    /// answers in time. A second run would undo the writes that have followed the first one.
-    pub(super) fn first_run_to_await(&self, view: &View, first_run: Option<&FirstRun>) -> DotSet {
-        let is_available = |dot: &Dot| {
-            let owner = dot.actor.node;
-            view.reachable.contains(&owner) && self.copies.leases().is_timely(owner)
-        };
-        let last = first_run.and_then(|run| run.reply.as_ref()?.dot());
-        (last.filter(is_available).map(DotSet::up_to)).unwrap_or_default()
     }
 
     /// Whether an owner is not to be asked for a partition, because that owner hears no majority.
@@ -203,20 +193,43 @@ impl Coordinator {
     }
 }
 
-/// Gives a withdrawn write the reply of its first run, and returns true, if the copy has that run. The
-/// asker may have sent the write again before any report reached it, so the reports here count too.
+/// The writes that a withdrawn request requires here: its first run, if that was reported and its owner
+/// answers in time. A second run would undo the writes that have followed the first one.
+pub(super) fn first_run_to_await(
+    leases: &Leases,
+    view: &View,
+    first_run: Option<&FirstRun>,
+) -> DotSet {
+    let is_available = |dot: &Dot| {
+        let owner = dot.actor.node;
+        view.reachable.contains(&owner) && leases.is_timely(owner)
+    };
+    let last = first_run.and_then(|run| run.reply.as_ref()?.dot());
+    (last.filter(is_available).map(DotSet::up_to)).unwrap_or_default()
+}
+
+/// The dot and the reply of a run of a withdrawn write that the copy has. The asker may have sent the
+/// write again before any report reached it, so the reports here count too.
+pub(super) fn run_in_copy(
+    shard: &mut Shard,
+    asker: NodeId,
+    forward: ForwardId,
+    first_run: &FirstRun,
+) -> Option<(Dot, Reply)> {
+    let copy = shard.partitions.get(&forward.partition).map(Box::as_ref);
+    let kept = shard.quorums.reports().find(asker, forward, copy);
+    let of_asker = first_run.reply.as_ref().map(ReportedRun::of);
+    let run = (kept.into_iter().chain(of_asker)).find(|run| run.is_in(copy))?;
+    Some((run.dot?, run.reply.clone()))
+}
+
+/// Gives a withdrawn write the reply of its first run, and returns true, if the copy has that run.
 pub(super) fn answer_from_first_run(shard: &mut Shard, task: &mut Task<'_>) -> bool {
-    let Some(withdrawn) = &task.withdrawn else {
+    let run = (task.withdrawn.as_ref())
+        .and_then(|of| run_in_copy(shard, task.origin(), of.forward, &of.first_run));
+    let Some((copy, (dot, reply))) = shard.partitions.get(&task.partition).zip(run) else {
         return false;
     };
-    let copy = shard.partitions.get(&task.partition).map(Box::as_ref);
-    let kept = (shard.quorums.reports()).find(task.origin(), withdrawn.forward, copy);
-    let of_asker = withdrawn.first_run.reply.as_ref().map(ReportedRun::of);
-    let run = kept.into_iter().chain(of_asker).find(|run| run.is_in(copy));
-    let Some((copy, run)) = copy.zip(run) else {
-        return false;
-    };
-    let (dots, reply) = (DotSet::from_iter(run.dot), run.reply.clone());
-    shard.quorums.await_replicas(task, copy, dots, reply);
+    (shard.quorums).await_replicas(task, copy, DotSet::from_iter([dot]), reply);
     true
 }

@@ -30,7 +30,7 @@ use netdb_replication::{
 };
 use netdb_store::{InjectedFault, Partition};
 
-use self::failover::answer_from_first_run;
+use self::failover::{answer_from_first_run, first_run_to_await};
 use self::leasing::Leasing;
 use self::required::RegionWrites;
 use self::wait::Paused;
@@ -453,7 +453,11 @@ impl Coordinator {
             return call.send(from, refusal(&view, shard.partition(id), asker));
         }
         let mut after = forward.after;
-        after.join(&self.first_run_to_await(&view, forward.first_run.as_ref()));
+        after.join(&first_run_to_await(
+            leases,
+            &view,
+            forward.first_run.as_ref(),
+        ));
         let is_ready = leases.permit(call.now().mono, asker) == Permit::Given
             && (shard.partition(id)).is_some_and(|copy| copy.clock().covers(&after));
         // The next owner that the asker reads from must have what this one shows.
