@@ -38,6 +38,10 @@ use crate::transport::stream::SILENCE_MAX;
 /// membership. A shorter absence may be a lost datagram or a short stall.
 const SUSPECT_SILENCE_MAX: Duration = Duration::from_millis(600);
 
+/// How long programs wait for a silent member of another region, which renews no lease with this node. That
+/// leaves time for TCP to repeat a lost segment, and keeps the command within a second.
+const FAR_WAIT_MAX: Duration = Duration::from_millis(850);
+
 /// How often a survey that waits looks for members that have gone.
 const LOOK_AGAIN: Duration = Duration::from_millis(25);
 
@@ -48,8 +52,8 @@ pub enum Patience {
     Full,
     /// Until the member misses a heartbeat. For a question that another member can answer too.
     OneHeartbeat,
-    /// Like `Full`, but only a moment for a member that keeps stalling. For a question that programs ask
-    /// all the time, and whose answer they can spare.
+    /// Like `Full`, but only a moment for a member that keeps stalling, and under a second for one in another
+    /// region. For a question that programs ask all the time, and whose answer they can spare.
     ExceptStalling,
 }
 
@@ -352,6 +356,11 @@ impl Surveys {
             (Patience::OneHeartbeat, _) => silence < SUSPECT_SILENCE_MAX,
             (Patience::ExceptStalling, Some(expected)) => {
                 lateness.is_none() && silence.min(waited) < expected.max(LOOK_AGAIN)
+            }
+            (Patience::ExceptStalling, None)
+                if waited >= FAR_WAIT_MAX && self.node.view().is_far(member) =>
+            {
+                silence < SUSPECT_SILENCE_MAX
             }
             (Patience::Full | Patience::ExceptStalling, _) => {
                 silence < SUSPECT_SILENCE_MAX || silence < SILENCE_MAX && is_trusted()
