@@ -422,6 +422,13 @@ fn an_asker_answers_from_a_first_run_in_its_own_copy() {
     hold("queues on 5", &profile, [300]);
 }
 
+/// An owner gets a first run after its asker has stopped requiring that run. It once got no report, and
+/// repeated the write.
+#[test]
+fn a_report_reaches_the_next_owner_after_a_search_in_vain() {
+    hold("decisions", &Profile::decisions_in_all_shapes(), [767]);
+}
+
 #[test]
 fn journals_and_checkpoints_then_calm() {
     let sometimes = ["checkpoint that ended", "crash amid a checkpoint"];

@@ -251,7 +251,7 @@ impl Forwards {
             waiting.tried.push(to);
             let repeats_pushes = self.leases.breaks(InjectedFault::RepeatPushes);
             waiting.epoch = (waiting.can_be_withdrawn(view, repeats_pushes)).then_some(self.epoch);
-            call.send(to, waiting.message(id));
+            waiting.send(call, view.me, to, id);
         } else {
             self.again.insert(id, call.now().mono + AGAIN);
         }

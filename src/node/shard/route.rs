@@ -6,8 +6,9 @@ use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    CollectionRead, Consistency, ConsistencyLevel, Effect, FirstRun, ForwardId, ForwardedRequest,
-    PeerMessage, QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError, View, extra_time,
+    Call, CollectionRead, Consistency, ConsistencyLevel, Effect, FirstRun, ForwardId,
+    ForwardedRequest, PeerMessage, QUEUE_WAIT, ReplicaSet, Reply, ReplyTo, Request, RequestError,
+    View, extra_time,
 };
 
 use super::Shard;
@@ -89,30 +90,36 @@ impl PendingForward {
         }
     }
 
-    /// The message that asks an owner, under this id.
-    pub(crate) fn message(&self, id: u64) -> PeerMessage {
+    /// Sends the request to the owner `to`, under this id.
+    ///
+    /// A report in the request makes other owners wait for that run. After a search in vain they get the report
+    /// apart, and so use it only if the run has come after all.
+    pub(crate) fn send(&self, call: &mut Call<'_>, me: NodeId, to: NodeId, id: u64) {
+        let mut first_run = self.first_run.clone();
+        let is_given_up = |reply: &mut Reply| {
+            self.has_searched_in_vain && reply.dot().map(|dot| dot.actor.node) != Some(to)
+        };
+        if let Some(reply) = (first_run.as_mut()).and_then(|run| run.reply.take_if(is_given_up)) {
+            // Without an epoch, the report stays distinct from that of a later run.
+            let earlier = ForwardId {
+                epoch: None,
+                ..self.attempt(id)
+            };
+            call.send(to, PeerMessage::RanFor(me, earlier, reply.into()));
+        }
         let request = if self.is_clearing {
             self.request.clearing()
         } else {
             self.request.clone()
         };
-        PeerMessage::Forward(Box::new(ForwardedRequest {
+        let forwarded = ForwardedRequest {
             id: self.attempt(id),
             after: self.after.clone(),
             consistency: self.consistency,
             request,
-            first_run: self.first_run_for_owner(),
-        }))
-    }
-
-    /// What the asked owner is told of the first run. A report makes other owners require that run, so after
-    /// a search in vain only the owner of the run gets the report.
-    fn first_run_for_owner(&self) -> Option<FirstRun> {
-        let mut run = self.first_run.clone()?;
-        let is_of_other = |reply: &Reply| reply.dot().map(|dot| dot.actor.node) != self.to;
-        run.reply
-            .take_if(|reply| self.has_searched_in_vain && is_of_other(reply));
-        Some(run)
+            first_run,
+        };
+        call.send(to, PeerMessage::Forward(Box::new(forwarded)));
     }
 
     /// Whether any owner may run the request.
