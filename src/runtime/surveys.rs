@@ -38,9 +38,10 @@ use crate::transport::stream::SILENCE_MAX;
 /// membership. A shorter absence may be a lost datagram or a short stall.
 const SUSPECT_SILENCE_MAX: Duration = Duration::from_millis(600);
 
-/// How long programs wait for a silent member of another region, which renews no lease with this node. That
-/// leaves time for TCP to repeat a lost segment, and keeps the command within a second.
-const FAR_WAIT_MAX: Duration = Duration::from_millis(850);
+/// How long a survey waits for any silent member. No lease shows the failure of a member in another region,
+/// and the membership may take seconds. This time lets TCP repeat a lost segment, and keeps the command within
+/// a second.
+const SILENT_WAIT_MAX: Duration = Duration::from_millis(850);
 
 /// How often a survey that waits looks for members that have gone.
 const LOOK_AGAIN: Duration = Duration::from_millis(25);
@@ -52,8 +53,8 @@ pub enum Patience {
     Full,
     /// Until the member misses a heartbeat. For a question that another member can answer too.
     OneHeartbeat,
-    /// Like `Full`, but only a moment for a member that keeps stalling, and under a second for one in another
-    /// region. For a question that programs ask all the time, and whose answer they can spare.
+    /// Like `Full`, but only a moment for a member that keeps stalling. For a question that programs ask
+    /// all the time, and whose answer they can spare.
     ExceptStalling,
 }
 
@@ -142,7 +143,8 @@ pub struct Surveys {
     settings: Arc<LiveSettings>,
     counters: Arc<Counters>,
     table: Mutex<SurveyTable>,
-    /// When something last came from each member whose stream to this node is up.
+    /// When something last came from each member. A member whose stream has ended, or that a survey has given
+    /// up for its silence, is missing until it sends again.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
     /// Answers the surveys of other members: the function of the server that started last.
     respondent: RwLock<Option<Respondent>>,
@@ -253,7 +255,7 @@ impl Surveys {
             let question = question.clone();
             if !self.send(member, SurveyMessage::Question { id, question }) {
                 self.settle(id, member, None);
-                unsent += usize::from(self.is_alive(member));
+                unsent += usize::from(self.may_answer(member, Patience::Full, Duration::ZERO));
             }
         }
         Some(Survey {
@@ -294,8 +296,9 @@ impl Surveys {
     /// Waits for the `work` of a member, for as long as that member shows signs of life. Returns false if
     /// the member is alive, and takes longer than a write may.
     pub(crate) async fn await_member(&self, member: NodeId, work: impl Future) -> bool {
-        let is_expected = || self.is_alive(member);
-        self.await_while(&self.stopwatch(), work, is_expected).await
+        let stopwatch = self.stopwatch();
+        let is_expected = || self.may_answer(member, Patience::Full, stopwatch.elapsed());
+        self.await_while(&stopwatch, work, is_expected).await
     }
 
     /// Waits for `work` while it `is_expected`. Returns false if that takes longer than a write may.
@@ -333,13 +336,21 @@ impl Surveys {
         alive.len()
     }
 
-    fn is_alive(&self, member: NodeId) -> bool {
-        self.may_answer(member, Patience::Full, Duration::ZERO)
+    /// For how long a member has sent nothing; none if the member is given up. One survey that has `waited`
+    /// in vain gives the member up for all, so the steps of one command do not each wait.
+    fn silence_of(&self, member: NodeId, waited: Duration) -> Option<Duration> {
+        let mut heard = self.heard.lock();
+        let silence = heard.get(&member)?.elapsed();
+        if waited >= SILENT_WAIT_MAX && silence >= SUSPECT_SILENCE_MAX {
+            heard.remove(&member);
+            return None;
+        }
+        Some(silence)
     }
 
     /// Whether an answer of this member can still be expected, after the survey has `waited` so long.
     fn may_answer(&self, member: NodeId, patience: Patience, waited: Duration) -> bool {
-        let Some(silence) = self.heard.lock().get(&member).map(Instant::elapsed) else {
+        let Some(silence) = self.silence_of(member, waited) else {
             return false;
         };
         let is_trusted = || {
@@ -356,11 +367,6 @@ impl Surveys {
             (Patience::OneHeartbeat, _) => silence < SUSPECT_SILENCE_MAX,
             (Patience::ExceptStalling, Some(expected)) => {
                 lateness.is_none() && silence.min(waited) < expected.max(LOOK_AGAIN)
-            }
-            (Patience::ExceptStalling, None)
-                if waited >= FAR_WAIT_MAX && self.node.view().is_far(member) =>
-            {
-                silence < SUSPECT_SILENCE_MAX
             }
             (Patience::Full | Patience::ExceptStalling, _) => {
                 silence < SUSPECT_SILENCE_MAX || silence < SILENCE_MAX && is_trusted()

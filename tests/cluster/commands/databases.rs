@@ -170,11 +170,12 @@ fn a_node_that_wakes_has_the_swaps_users_and_scripts_that_it_has_missed() {
     assert_eq!(is_kept, ["0"]);
 }
 
-/// The write timeout is shorter than the time after which the link to a silent member is given up.
+/// The write timeout ends before the link to a silent member is given up, and before that member is suspected.
 fn change_shared_records_beside_a_paused_member(regions: [&str; 4]) {
     let mut cluster = Cluster::new();
     for region in regions {
-        cluster.add_with(&[&format!("--region={region}"), "--write-timeout=1200ms"]);
+        let region = format!("--region={region}");
+        cluster.add_with(&[&region, "--write-timeout=1200ms", "--network=wan"]);
     }
     cluster.await_whole();
     let (node, other) = (&cluster.nodes[0], &cluster.nodes[2]);

@@ -44,31 +44,6 @@ fn a_running_cluster_gets_regions_and_moves_its_home() {
     assert!(format!("{:?}", call(node, "NETDB REGIONS HOME mars")).contains("ap, eu, us"));
 }
 
-/// `PUBLISH` once waited until the member was suspected or had lost its link.
-#[test]
-fn publishing_goes_on_before_a_silent_member_of_another_region_is_given_up() {
-    let mut cluster = Cluster::new();
-    for region in ["--region=eu", "--region=us", "--region=ap"] {
-        cluster.add_with(&[region]);
-    }
-    let (node, far) = (&cluster.nodes[0], &cluster.nodes[2]);
-    let publish_in_pause = || {
-        cluster.await_whole();
-        await_status(node, "links_up", "2");
-        call(node, "PUBLISH news hello");
-        far.signal("STOP");
-        call(node, "PUBLISH news hello");
-        let status = node.status();
-        far.signal("CONT");
-        let status = status?;
-        same(
-            (&*status["links_up"], &*status["members_alive"]),
-            ("2", "3"),
-        )
-    };
-    eventually("the member still counts as alive", LATER, publish_in_pause);
-}
-
 #[test]
 fn a_new_cluster_writes_locally_and_a_client_can_wait_for_the_others() {
     let mut cluster = Cluster::new();
