@@ -223,8 +223,8 @@ impl<R: SystemRecord> SystemMirror<R> {
         Ok(self.fresh(node).await?.bytes())
     }
 
-    /// Reads a record from the store, after a search of the mirror has not found it. A node without a lease
-    /// may have missed the record, and so asks all reachable members.
+    /// Reads a record from the store, after a search of the mirror has not found it. A node that hears
+    /// no majority may have missed the record, and so asks all reachable members.
     pub(super) async fn look_again(
         &self,
         node: &Handle,
@@ -233,7 +233,7 @@ impl<R: SystemRecord> SystemMirror<R> {
         if is_nowhere(node) {
             return Ok(None);
         }
-        if node.requests().has_system_lease() {
+        if node.requests().confirm_system_current().await {
             return Self::read(node, ConsistencyLevel::One, name).await;
         }
         Self::read(node, ConsistencyLevel::All, name).await
@@ -246,7 +246,7 @@ impl<R: SystemRecord> SystemMirror<R> {
         node: &Handle,
         is_wanted: impl Fn(&R) -> bool,
     ) -> Result<Option<R>, RequestError> {
-        if is_nowhere(node) || node.requests().has_system_lease() {
+        if is_nowhere(node) || node.requests().confirm_system_current().await {
             return Ok(None);
         }
         let ahead = node.requests().ahead_in_system().await?;

@@ -78,10 +78,14 @@ impl Requests<'_> {
             || copies.is_system_current(arrived.unwrap_or_else(|| self.now()))
     }
 
-    /// Whether a lease shows that this node has all acknowledged changes of the cluster's own data. Then no
-    /// other member need be asked for a record that this node lacks.
-    pub fn has_system_lease(self) -> bool {
-        self.path.node.copies().has_system_lease(self.now())
+    /// Whether a majority confirms that this node has all acknowledged changes of the cluster's own data. Then
+    /// no other member need be asked for a record that this node lacks. Without a lease, as after a change of
+    /// members, that takes a round trip.
+    pub async fn confirm_system_current(self) -> bool {
+        let asked = self.now();
+        self.await_current_system(None, Consistency::default())
+            .await;
+        self.path.node.copies().has_system_lease(asked)
     }
 
     /// Waits until the cluster's own data on this node is [current](Self::is_system_current), but no longer

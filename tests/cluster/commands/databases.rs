@@ -9,7 +9,7 @@ use netdb_resp::Value;
 use super::pubsub::Listener;
 use crate::support::client::{Connection, text};
 use crate::support::cuttable::Cuttable;
-use crate::support::reshard::{owners, settled_cluster};
+use crate::support::reshard::{owners, primary_first, settled_cluster};
 use crate::support::{Cluster, LATER, Node, SOON, call, eventually, finish, netdb, same};
 
 /// A client of one database.
@@ -199,6 +199,21 @@ fn change_shared_records_beside_a_paused_member(regions: [&str; 4]) {
 fn a_paused_member_makes_no_swap_or_change_of_a_user_fail() {
     change_shared_records_beside_a_paused_member(["eu", "eu", "eu", "eu"]);
     change_shared_records_beside_a_paused_member(["eu", "eu", "ap", "us"]);
+}
+
+/// A primary that has just stalled gets no lease, but a majority still confirms what it has.
+#[test]
+fn a_primary_without_a_lease_asks_no_paused_member_for_a_function() {
+    let cluster = primary_first(settled_cluster(5, 5));
+    let [primary, writer, paused] = [0, 1, 2].map(|at| &cluster.nodes[at]);
+    let mut caller = listener(primary, &["EXISTS k"]);
+    paused.signal("STOP");
+    primary.signal("STOP");
+    writer.put("k", "v");
+    caller.say(&["FCALL", "f", "0"]).unwrap();
+    primary.signal("CONT");
+    let reply = caller.next(LATER).expect("a reply");
+    assert_eq!(reply, ["ERR Function not found"]);
 }
 
 /// The primary of a partition keeps the lease of its keys, and has to fetch each library from a third member.
