@@ -270,4 +270,6 @@ pub enum InjectedFault {
     ServeBeforeRelinking,
     /// N139: a write that was sent to the primary still waits for it when its node is isolated (R104).
     AwaitPrimaryInIsolation,
+    /// N140: an owner that fetches a forwarded write gets no report of it (R105).
+    FetchWithoutReports,
 }

@@ -7,8 +7,8 @@ use netdb_core::clock::{ActorId, NodeId};
 use netdb_core::invariant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Call, Input, PeerMessage};
-use netdb_store::Partition;
-use netdb_store::exchange::{Delta, FullEnd};
+use netdb_store::exchange::{Delta, Digest, FullEnd};
+use netdb_store::{InjectedFault, Partition};
 
 use super::dead_actors::tell_closing;
 use super::{AntiEntropy, SyncEvent};
@@ -57,6 +57,24 @@ impl AntiEntropy {
         self.pulled(call, from, id, pulled.flatten());
     }
 
+    /// Returns whether this node lacks something that the peer has; none if there is no such partition.
+    fn answer_digest(
+        &self,
+        call: &mut Call<'_>,
+        from: NodeId,
+        digest: &Digest,
+        fingerprint: u32,
+    ) -> Option<bool> {
+        let shard = &mut *self.copies.known(digest.partition)?.lock();
+        let copy = shard.partitions.get_mut(&digest.partition)?;
+        if !self.copies.breaks(InjectedFault::FetchWithoutReports) {
+            (shard.quorums.reports()).pass_on(call, from, &digest.clock, copy);
+        }
+        let is_behind = (shard.sync).answer_digest(call, from, copy, digest, fingerprint);
+        tell_closing(call, from, copy);
+        Some(is_behind)
+    }
+
     /// Handles a peer's question in a pull, or an answer that need not wait for the log of decisions.
     pub(crate) fn receive_pull(&self, call: &mut Call<'_>, from: NodeId, message: PeerMessage) {
         match message {
@@ -65,11 +83,7 @@ impl AntiEntropy {
                 fingerprint,
                 mutual,
             } => {
-                let is_behind = self.on_copy(digest.partition, |sync, copy| {
-                    let is_behind = sync.answer_digest(call, from, copy, &digest, fingerprint);
-                    tell_closing(call, from, copy);
-                    is_behind
-                });
+                let is_behind = self.answer_digest(call, from, &digest, fingerprint);
                 if is_behind == Some(true) && mutual {
                     self.differ(call, from, vec![digest.partition], false);
                 }

@@ -4,9 +4,9 @@
 //! So every owner keeps a copy. Without one the write would run again, after a worker has taken its
 //! member or a client has deleted its key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use netdb_core::clock::{Dot, DotSet, NodeId};
+use netdb_core::clock::{Clock, Dot, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::shared_key_of;
 use netdb_core::placement::PartitionId;
@@ -77,6 +77,24 @@ impl KeptReports {
         let mut own = self.reports.of(me)?.iter();
         let last = own.rfind(|one| (one.asker, one.forward) == (node, forward))?;
         Some(PeerMessage::RanFor(node, forward, last.reply.clone()))
+    }
+
+    /// Sends a peer the reports of the runs that it is about to fetch from `copy`, because its clock lacks them
+    /// (R105). The peer may have missed these reports with their pushes.
+    pub(crate) fn pass_on(&self, call: &mut Call<'_>, to: NodeId, clock: &Clock, copy: &Partition) {
+        let is_fetched = |dot: Dot| copy.clock().contains(dot) && !clock.contains(dot);
+        let mut fetched = BTreeSet::new();
+        for one in (self.reports.iter()).filter(|one| one.forward.partition == copy.id()) {
+            // A correction follows its report, and may name no write.
+            let attempt = (one.asker, one.forward.id, one.forward.epoch);
+            fetched.extend(one.reply.dot().is_some_and(is_fetched).then_some(attempt));
+            if fetched.contains(&attempt) {
+                call.send(
+                    to,
+                    PeerMessage::RanFor(one.asker, one.forward, one.reply.clone()),
+                );
+            }
+        }
     }
 
     pub(crate) fn add(

@@ -206,6 +206,30 @@ fn lose_a_report(world: &mut World, leak: Option<Leak>) -> Played {
     expect_first_run(world, owner, second)
 }
 
+/// The first owner's reports and pushes are lost with its streams, and it dies when another owner has
+/// fetched the write.
+#[test]
+fn an_owner_that_has_fetched_a_write_must_not_run_it_again() {
+    use PeerMessage::{Forwarded, Push, Ran, RanFor};
+    let profiles = with(InjectedFault::FetchWithoutReports, sharded());
+    notices(RUNS_ONCE, profiles, |world| {
+        let [owner, second, _, outsider] = world.warm_up_sharded()?;
+        world.net.leak = Some(Leak(Some(owner), |message| {
+            matches!(message, Push { .. } | Ran(..) | RanFor(..) | Forwarded(..))
+        }));
+        world.send_to_pool(0, &[(outsider, Set(2))]);
+        world.pass(5)?;
+        world.net.leak = Some(Leak(Some(owner), |message| {
+            matches!(message, Push { .. } | Ran(..) | Forwarded(..))
+        }));
+        world.fetch(second, owner);
+        world.pass(200)?;
+        assert!(world.is_pool_client_waiting(0));
+        world.crash(owner, Disk::Kept);
+        expect_first_run(world, owner, second)
+    });
+}
+
 /// The asker once preferred the next owner in the list, which ran the write again.
 #[test]
 fn a_withdrawn_write_goes_to_the_owner_that_has_it() {

@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 128] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 129] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -148,6 +148,7 @@ impl InjectedFault {
         (Self::LeaveSystemUnleased, "N137", "R102"),
         (Self::ServeBeforeRelinking, "N138", "R103"),
         (Self::AwaitPrimaryInIsolation, "N139", "R104"),
+        (Self::FetchWithoutReports, "N140", "R105"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -75,6 +75,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::StartWithoutFormerOwners
         | InjectedFault::AwaitClosedLink
         | InjectedFault::ReportOnlyToAsker
+        | InjectedFault::FetchWithoutReports
         | InjectedFault::StampEachWrite
         | InjectedFault::SplitBundles
         | InjectedFault::StampByWallClock
