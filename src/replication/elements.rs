@@ -90,8 +90,8 @@ pub enum CollectionRead {
     },
     /// Read a stream on any owner, which answers from the decisions that it has applied.
     StreamCopy(Box<StreamRead>),
-    /// Like `StreamCopy`, but a reply with entries waits until the other owners have those entries. The
-    /// reader may then ask any node for data that was written before them.
+    /// Like `StreamCopy`, but a reply with entries or a summary waits until the other owners have the entries.
+    /// The reader may then ask any node for data that was written before them.
     StreamDelivery(Box<StreamRead>),
 }
 

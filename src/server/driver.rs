@@ -40,6 +40,13 @@ impl Driver {
         Self::new(context.node, context.shared, session)
     }
 
+    /// Like [`within`](Self::within), for answers that go to the client as they are.
+    pub fn for_client(context: &Context<'_>) -> Self {
+        let mut driver = Self::within(context);
+        driver.session.protocol = context.session.protocol;
+        driver
+    }
+
     /// Another driver for the same command.
     pub fn again(&self) -> Self {
         Self::new(&self.node, &self.shared, self.session.inner(&self.shared))

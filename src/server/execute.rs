@@ -61,6 +61,16 @@ impl Driver {
         result
     }
 
+    /// Runs a command once, where its `row` says. The client's own command has passed all checks.
+    pub async fn attempt(
+        &mut self,
+        row: &'static Spec,
+        command: Vec<Bytes>,
+    ) -> Result<Answer, Failure> {
+        self.run(|context| attempt(context, row, &mut Args::new(command)))
+            .await
+    }
+
     /// The stored keys that a command of a script reads, if the client of the script tracks keys.
     fn tracked_reads(&mut self, command: &[Bytes]) -> Option<Vec<Bytes>> {
         let session = self.session();

@@ -77,8 +77,7 @@ pub(crate) fn read_at_one_moment(
     if !may_ask_others && !partitions.iter().all(|id| requests.owns(*id)) {
         return Ok(first);
     }
-    let mut driver = Driver::within(context);
-    driver.session_mut().protocol = context.session.protocol;
+    let driver = Driver::for_client(context);
     let read = PendingRead { driver, row, words };
     let source = SnapshotSource {
         node: context.node.clone(),

@@ -1,5 +1,8 @@
 //! `XREAD` and `XREADGROUP`. A reader that finds nothing waits in the wait queues of its streams, and
 //! reads again when the primary calls it.
+//!
+//! A read of several streams must show one state of them. So each attempt runs as a command that does not
+//! block: on a snapshot of the copies, or as one decision where the primary reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +14,9 @@ use netdb_node::request::{
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::Submitted;
 use netdb_server::answer::Answer;
+use netdb_server::driver::Driver;
 use netdb_server::failure::{Code, Failure};
+use netdb_server::outcome::Wait;
 use netdb_server::primary::blocking::{Attempt, block, check_awaited, may_block};
 use netdb_server::spec::{Arg, Args, Context, Keys, LaneBy, Outcome, Pace, Spec};
 use tokio::time::Instant;
@@ -25,6 +30,10 @@ use crate::rows::{COUNT_OPTION, CommandResult, KEY, READ_VALUE, WRITE_BLOCKING, 
 
 const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");
 const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), ID.multiple()]).token("STREAMS");
+
+/// A read that may find a backlog of more entries takes steps on the primary, because all other decisions
+/// would wait for it.
+const DECIDED_ENTRIES_MAX: u64 = 10_000;
 
 /// Redis's own texts.
 const LAST_IN_GROUP: &str = "ERR The $ ID is meaningless in the context of XREADGROUP: you want to \
@@ -59,6 +68,17 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(read),
 ];
 
+/// One attempt at several streams. No client can name these commands.
+const ON_PRIMARY: Spec = BASE
+    .keys(Keys::streams_from(1))
+    .atomic()
+    .run(|context, args| read_once(context, args, StreamWorker::of(context, Bytes::new())));
+const ON_COPY: Spec = BASE
+    .keys(Keys::streams_from(1))
+    .several_reads_if(|_| true)
+    .run(|context, args| read_once(context, args, StreamWorker::reading(context, Bytes::new())));
+const GROUP_ON_PRIMARY: Spec = ON_PRIMARY.keys(Keys::streams_from(4));
+
 /// The arguments of `XREAD` and `XREADGROUP`.
 #[derive(Default)]
 struct StreamReading {
@@ -85,9 +105,18 @@ fn read(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     } else {
         StreamWorker::following(context)
     };
-    let mut reader = StreamReader { reading, stream };
+    let mut reader = StreamReader {
+        together: reading
+            .needs_one_state(context)
+            .then(|| Driver::for_client(context)),
+        reading,
+        stream,
+        has_waited: false,
+    };
     if !blocks || !may_block(context) {
-        return Ok(Outcome::begin(async move { reader.read().await }));
+        return Ok(
+            Outcome::Later(Box::pin(async move { reader.read().await }), Wait::Steps).begun(),
+        );
     }
     check_awaited(reader.reading.streams.len())?;
     reader.reading.ask_last_ids(&reader.stream);
@@ -98,6 +127,13 @@ fn read(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
         CollectionKind::Stream,
         deadline,
     ))
+}
+
+fn read_once(context: &Context<'_>, args: &Args, mut stream: StreamWorker) -> CommandResult {
+    let mut reading = StreamReading::parse(context, args)?;
+    Ok(Outcome::begin(async move {
+        reading.read_each(&mut stream).await
+    }))
 }
 
 impl StreamReading {
@@ -162,6 +198,46 @@ impl StreamReading {
             reading.streams.push((key.clone(), after));
         }
         Ok(reading)
+    }
+
+    /// Whether there are several streams with a common primary, and no script or transaction orders the reads.
+    fn needs_one_state(&self, context: &Context<'_>) -> bool {
+        let keys = self
+            .streams
+            .iter()
+            .map(|(key, _)| context.stored_key(key.clone()));
+        self.streams.len() > 1
+            && may_block(context)
+            && !context.node.requests().lie_apart(&Vec::from_iter(keys))
+    }
+
+    /// Whether the count allows more entries than one decision should hand out.
+    fn may_be_long(&self) -> bool {
+        self.count.saturating_mul(self.streams.len() as u64) > DECIDED_ENTRIES_MAX
+    }
+
+    /// The command for one attempt. `$` must have become an id.
+    fn to_command(&self) -> Vec<Bytes> {
+        let mut words = match self.member.clone() {
+            Some((group, consumer)) => vec!["XREADGROUP".into(), "GROUP".into(), group, consumer],
+            None => vec!["XREAD".into()],
+        };
+        if self.count < u64::MAX {
+            words.extend(["COUNT".into(), self.count.to_string().into()]);
+        }
+        words.extend(self.skips_ack.then(|| "NOACK".into()));
+        words.push("STREAMS".into());
+        words.extend(self.streams.iter().map(|(key, _)| key.clone()));
+        let first_id = words.len();
+        words.extend(
+            self.streams
+                .iter()
+                .map(|(_, after)| after.map_or(">".into(), |id| id.to_string().into())),
+        );
+        self.newest
+            .iter()
+            .for_each(|at| words[first_id + at] = "+".into());
+        words
     }
 
     /// Requests all ids that `$` stands for at once, so that the requests reach the primary before
@@ -241,6 +317,22 @@ impl StreamReading {
     }
 
     /// Reads each stream once.
+    async fn read_each(&mut self, stream: &mut StreamWorker) -> Result<Value, Failure> {
+        let read = self.attempt(stream).await;
+        // The memory of the reply is released, because the client may block now.
+        stream.worker().memory().clear();
+        read.map_err(|error| match (&self.member, &error) {
+            (Some((group, _)), RequestError::Stream(_)) => {
+                let failure = stream.about_either(group, error);
+                Failure::new(format!(
+                    "{} in XREADGROUP with GROUP option",
+                    failure.line()
+                ))
+            }
+            _ => error.into(),
+        })
+    }
+
     async fn attempt(&mut self, stream: &mut StreamWorker) -> Result<Value, RequestError> {
         self.prepare(stream).await?;
         self.find_newest(stream).await?;
@@ -273,24 +365,62 @@ impl StreamReading {
 struct StreamReader {
     reading: StreamReading,
     stream: StreamWorker,
+    /// Runs the attempts at streams that must show one state.
+    together: Option<Driver>,
+    has_waited: bool,
 }
 
 impl StreamReader {
-    async fn read(&mut self) -> Result<Value, Failure> {
-        let read = self.reading.attempt(&mut self.stream).await;
-        // The memory of the reply is released, because the client may block now.
-        self.stream.worker().memory().clear();
-        read.map_err(|error| match (&self.reading.member, &error) {
-            (Some((group, _)), RequestError::Stream(_)) => {
-                let failure = self.stream.about_either(group, error);
-                Failure::new(format!(
-                    "{} in XREADGROUP with GROUP option",
-                    failure.line()
-                ))
+    async fn read(&mut self) -> Result<Answer, Failure> {
+        let Self {
+            reading,
+            stream,
+            together,
+            has_waited,
+        } = self;
+        let Some(driver) = together else {
+            return reading.read_each(stream).await.map(Answer::Value);
+        };
+        let row = match &reading.member {
+            None if stream.reads_copy() => &ON_COPY,
+            _ if !*has_waited && reading.may_be_long() => {
+                return reading.read_each(stream).await.map(Answer::Value);
             }
-            _ => error.into(),
-        })
+            None => &ON_PRIMARY,
+            Some(_) => &GROUP_ON_PRIMARY,
+        };
+        if reading.member.is_none() {
+            reading.prepare(stream).await?;
+        }
+        let answer = driver.attempt(row, reading.to_command()).await?;
+        // A stream without entries is read from its start from now on.
+        reading.newest.clear();
+        if let Answer::Value(found) = &answer
+            && stream.reads_copy()
+        {
+            for key in keys_in(found) {
+                stream.await_delivery(key).await?;
+            }
+        }
+        Ok(answer)
     }
+}
+
+/// The keys of the streams in a reply.
+fn keys_in(reply: &Value) -> Vec<Bytes> {
+    let keys = match reply {
+        Value::Map(streams) => Vec::from_iter(streams.iter().map(|(key, _)| key)),
+        Value::Array(streams) => Vec::from_iter(streams.iter().filter_map(|stream| match stream {
+            Value::Array(key_and_entries) => key_and_entries.first(),
+            _ => None,
+        })),
+        _ => Vec::new(),
+    };
+    Vec::from_iter(
+        keys.into_iter()
+            .filter_map(Value::as_bytes)
+            .map(Bytes::copy_from_slice),
+    )
 }
 
 impl Attempt for StreamReader {
@@ -307,12 +437,13 @@ impl Attempt for StreamReader {
     }
 
     fn begin_to_wait(&mut self) {
+        self.has_waited = true;
         self.stream.read_on_primary();
     }
 
     async fn run(&mut self, _called: usize) -> Result<Answer, Failure> {
         self.stream.renew();
-        self.read().await.map(Answer::Value)
+        self.read().await
     }
 
     /// A consumer must hear of a failure that may have left entries pending for it.

@@ -44,8 +44,8 @@ pub(super) struct StreamWorker {
     key: Bytes,
     /// Why the reply may not grow. Then the command takes no further step.
     no_room: Option<Failure>,
-    /// Makes the request for a read, and so chooses who answers it.
-    ask: fn(Box<StreamRead>) -> CollectionRead,
+    /// Makes the request for a read that any owner answers. Without it the primary answers.
+    on_copy: Option<fn(Box<StreamRead>) -> CollectionRead>,
 }
 
 impl StreamWorker {
@@ -56,7 +56,7 @@ impl StreamWorker {
             worker,
             key,
             no_room: None,
-            ask: CollectionRead::Stream,
+            on_copy: None,
         }
     }
 
@@ -84,25 +84,38 @@ impl StreamWorker {
         let reads_copy = matches!(read, ConsistencyLevel::One | ConsistencyLevel::LocalQuorum)
             && !needs_majority
             && !context.node.is_in_turn();
-        let mut worker = Self::of(context, key);
-        if reads_copy {
-            worker.ask = ask;
+        Self {
+            on_copy: reads_copy.then_some(ask),
+            ..Self::of(context, key)
         }
-        worker
     }
 
     /// Sends the next reads to the primary. It calls a blocked reader before other copies have the entry.
     pub(super) fn read_on_primary(&mut self) {
-        self.ask = CollectionRead::Stream;
+        self.on_copy = None;
+    }
+
+    /// Whether any owner answers the reads, and not only the primary.
+    pub(super) fn reads_copy(&self) -> bool {
+        self.on_copy.is_some()
+    }
+
+    /// Waits until the other owners have the entries that were read from a snapshot of the stream of `key`.
+    pub(super) async fn await_delivery(&mut self, key: Bytes) -> Result<(), RequestError> {
+        self.key = key;
+        match self.read(StreamRead::Summary).await {
+            Ok(_) | Err(RequestError::WrongType) => Ok(()),
+            Err(error) => Err(error),
+        }
     }
 
     fn request(&self, step: StreamStep) -> Request {
         let key = self.key.clone();
-        match step {
-            StreamStep::Read(read) => {
-                Collection { key, kind: Stream }.read((self.ask)(read.into()))
+        match (step, self.on_copy) {
+            (StreamStep::Read(read), Some(ask)) => {
+                Collection { key, kind: Stream }.read(ask(read.into()))
             }
-            step => request(key, step),
+            (step, _) => request(key, step),
         }
     }
 

@@ -383,9 +383,16 @@ impl Coordinator {
             let delivered = request.key().filter(|_| delivers(&request)).cloned();
             let reply = Executor::of_copy(shard, task.partition)?.submit(task, request)?;
             return Ok(match (delivered, reply) {
-                (Some(key), Some(Reply::Stream(result))) if !result.entries.is_empty() => (shard
-                    .quorums)
-                    .await_unspread(task, &shard.partitions, &key, Reply::Stream(result)),
+                (Some(key), Some(Reply::Stream(result)))
+                    if result.summary.is_some() || !result.entries.is_empty() =>
+                {
+                    (shard.quorums).await_unspread(
+                        task,
+                        &shard.partitions,
+                        &key,
+                        Reply::Stream(result),
+                    )
+                }
                 (_, reply) => reply,
             });
         }

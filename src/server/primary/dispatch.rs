@@ -138,9 +138,7 @@ type Way = fn(&mut Context<'_>, &'static Spec, &mut Args) -> Result<Outcome, Fai
 
 impl Postponed {
     fn of(context: &Context<'_>, row: &'static Spec, args: &Args) -> Self {
-        let mut driver = Driver::within(context);
-        driver.session_mut().protocol = context.session.protocol;
-        let args = args.all().to_vec();
+        let (driver, args) = (Driver::for_client(context), args.all().to_vec());
         Self { driver, row, args }
     }
 

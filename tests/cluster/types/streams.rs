@@ -49,6 +49,47 @@ fn what_all_nodes_add_goes_to_one_consumer() {
     await_all(&cluster, "TYPE s", "stream");
 }
 
+/// Each transaction adds one entry to both streams, so every reply must have equally many of each.
+#[test]
+fn a_read_of_several_streams_sees_a_transaction_whole() {
+    const ROUNDS: usize = 150;
+    let cluster = settled_cluster(3, 3);
+    for key in ["a", "b"] {
+        ask(
+            &cluster.nodes[0],
+            &format!("XGROUP CREATE {key} g 0 MKSTREAM"),
+        );
+    }
+    let follow = |mut client: RawClient, command: fn(usize) -> String| {
+        let mut seen = 0;
+        while seen < ROUNDS {
+            let reply = client.call(&command(seen));
+            let [of_a, of_b] = ["in-a", "in-b"].map(|field| reply.matches(field).count());
+            assert_eq!(of_a, of_b, "{}: {reply}", command(seen));
+            seen += of_a;
+        }
+    };
+    let readers: [fn(usize) -> String; 3] = [
+        |seen| format!("XREAD STREAMS a b {seen} {seen}"),
+        |seen| format!("XREAD BLOCK 0 STREAMS b a {seen} {seen}"),
+        |_| "XREADGROUP GROUP g c COUNT 200 BLOCK 0 STREAMS a b > >".to_owned(),
+    ];
+    std::thread::scope(|scope| {
+        for (node, command) in cluster.nodes.iter().zip(readers) {
+            let client = RawClient::open(node.ports.client);
+            scope.spawn(move || follow(client, command));
+        }
+        let mut writer = cluster.nodes[0].connect();
+        for id in 1..=ROUNDS {
+            let lines = format!("MULTI,XADD a {id} in-a 1,XADD b {id} in-b 1,EXEC");
+            let words = |line: &str| line.split(' ').map(str::to_owned).collect();
+            writer
+                .call_all(&Vec::from_iter(lines.split(',').map(words)))
+                .unwrap();
+        }
+    });
+}
+
 #[test]
 fn readers_and_pending_entries_outlast_their_primary() {
     let mut cluster = primary_first(settled_cluster(3, 3));
