@@ -61,7 +61,7 @@ TYPES = {
         "ZINCRBY K 10 a", "ZREM K a", "ZREM K c", "ZPOPMIN K", "ZREMRANGEBYSCORE K 0 1", "ZREMRANGEBYRANK K 0 -1"]),
     "list": ("RPUSH K a b", [
         "RPUSH K V", "LPUSH K V", "RPUSHX K V", "LPOP K", "RPOP K 2", "LSET K 0 V", "LREM K 0 a", "LTRIM K 0 0",
-        "LINSERT K AFTER a V", "LMOVE K L LEFT RIGHT"]),
+        "LINSERT K AFTER a V", "LMOVE K L LEFT RIGHT", "SORT K ALPHA DESC STORE K"]),
     "stream": ("XADD K 1 f a", ["XADD K 2 f V", "XADD K NOMKSTREAM 3 f V", "XDEL K 1", "XTRIM K MAXLEN 0"]),
     "sketch": ("PFADD K a b", ["PFADD K V", "PFADD K c", "PFMERGE K L", "PFMERGE L K"]),
 }

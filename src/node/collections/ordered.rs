@@ -10,8 +10,8 @@ use super::clear::{Planned, Writes, lasting, placed};
 use super::ranks::{rank_at, ranks_of, search, visit};
 use super::state::CollectionState;
 use netdb_replication::{
-    ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, Reply, RequestError, ScoreCondition,
-    Side, Stretch, check_element_row, check_elements,
+    ELEMENTS_MAX, KEYS_BYTES_MAX, OrderedResult, OrderedWrite, PutMode, Reply, RequestError,
+    ScoreCondition, Side, Stretch, check_element_row, check_elements,
 };
 
 /// One change of a list or a sorted set while it is planned.
@@ -20,6 +20,8 @@ pub(crate) struct OrderedChange<'a> {
     view: OrderedView<'a>,
     writes: Writes,
     result: OrderedResult,
+    /// How a decision fills a list that it replaces, as `RENAME` and `SORT … STORE` do.
+    filling: Option<PutMode>,
 }
 
 impl<'a> OrderedChange<'a> {
@@ -32,7 +34,14 @@ impl<'a> OrderedChange<'a> {
             view: state.keys.ordered(state.kind, state.key, &state.expiry)?,
             writes: Writes::new(),
             result: OrderedResult::default(),
+            filling: None,
         })
+    }
+
+    /// Makes the pushed items of a decision the new content of the list.
+    pub(super) fn filling(mut self, only: PutMode) -> Self {
+        self.filling = self.state.partition.is_draft().then_some(only);
+        self
     }
 
     /// The writes of a change, and its result.
@@ -164,8 +173,15 @@ impl<'a> OrderedChange<'a> {
     }
 
     fn push(&mut self, side: Side, items: Vec<Bytes>) -> Result<(), RequestError> {
-        let (stamp, now_ms) = (self.state.partition.position_stamp(), self.state.now_ms);
-        let (first, last) = self.view.ordinals().unzip();
+        let stamp = self.state.partition.position_stamp();
+        // A push that the decision has not seen counts as the later command, whenever it was made. So new
+        // content takes the positions of the earliest time.
+        let (ordinals, now_ms) = match self.filling {
+            None => (self.view.ordinals(), self.state.now_ms),
+            Some(PutMode::These) => (None, 0),
+            Some(_) => (self.view.ordinals(), 0),
+        };
+        let (first, last) = ordinals.unzip();
         self.result.count = items.len() as u64;
         self.result.added = !u64::MAX.unbounded_shl(items.len() as u32);
         for (n, item) in (0..).zip(items) {

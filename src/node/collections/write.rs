@@ -145,19 +145,19 @@ pub(crate) fn altered(
 }
 
 impl CollectionState<'_> {
-    fn append(&self, elements: Vec<(Bytes, Bytes)>) -> Planned<CollectionResult> {
+    fn append(&self, elements: Vec<(Bytes, Bytes)>, only: PutMode) -> Planned<CollectionResult> {
         let push = OrderedWrite::Push {
             side: Side::Last,
             items: elements.into_iter().map(|(_, item)| item).collect(),
             if_exists: false,
         };
-        let (writes, pushed) = OrderedChange::of(self)?.plan(push)?;
+        let (writes, pushed) = OrderedChange::of(self)?.filling(only).plan(push)?;
         Ok((writes, CollectionResult::counted(pushed.count)))
     }
 
     fn put(&self, mut elements: Vec<(Bytes, Bytes)>, only: PutMode) -> Planned<CollectionResult> {
         if self.kind == CollectionKind::List {
-            return self.append(elements);
+            return self.append(elements, only);
         }
         check_elements(elements.len())?;
         for (name, _) in &mut elements {

@@ -5,8 +5,9 @@ use std::thread;
 use netdb_core::object::ROW_NAME_BYTES_MAX;
 use netdb_resp::Value;
 
+use crate::cluster::commands::transcripts::RawClient;
 use crate::support::client::text;
-use crate::support::reshard::settled_cluster;
+use crate::support::reshard::{primary_first, settled_cluster};
 use crate::support::{Cluster, Connection, LATER, Node, call, eventually, same};
 
 /// All texts in a reply, separated by blanks.
@@ -60,6 +61,34 @@ pub(super) fn race(
     });
     numbers.sort_unstable();
     numbers
+}
+
+/// The long list is copied in several requests.
+#[test]
+fn an_item_that_is_pushed_beside_a_replacement_is_replaced_or_stands_at_its_end() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let (primary, other) = (&cluster.nodes[0], &cluster.nodes[1]);
+    let mut clients = [other, primary].map(|node| RawClient::open(node.ports.client));
+    for items in [joined(1..3), joined(1..1_200)] {
+        for replace in ["RENAME new k", "SORT new STORE k", "COPY new k REPLACE"].repeat(4) {
+            for (push, pushed_later) in [
+                ("RPUSH k x", format!("{items} x")),
+                ("LPUSH k x", format!("x {items}")),
+            ] {
+                for line in ["DEL k new", &format!("RPUSH new {items}"), "RPUSH k old"] {
+                    ask(primary, line);
+                }
+                clients[0].send(push);
+                clients[1].call(replace);
+                clients[0].reply();
+                let list = ask(other, "LRANGE k 0 -1");
+                assert!(
+                    list == items || list == pushed_later,
+                    "{push}, {replace}: {list}"
+                );
+            }
+        }
+    }
 }
 
 #[test]
