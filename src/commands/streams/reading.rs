@@ -90,7 +90,7 @@ struct StreamReading {
     deadline: Option<Instant>,
     /// Each key with the id after which it is read; none for `$` and `>`.
     streams: Vec<(Bytes, Option<StreamId>)>,
-    /// The indexes in `streams` that have the id `+`, until their last entry is found.
+    /// The indexes in `streams` that have the id `+`. Each attempt looks for their last entry.
     newest: Vec<usize>,
     /// The pending requests for the last id of each stream with `$`, by index in `streams`.
     asked: BTreeMap<usize, Submitted>,
@@ -281,7 +281,7 @@ impl StreamReading {
     /// Turns `+` into the id before the last entry. A stream without entries is read from its start.
     async fn find_newest(&mut self, stream: &mut StreamWorker) -> Result<(), RequestError> {
         let (mut pace, keys) = (Pace::begin(), self.newest.len());
-        while let Some(&at) = self.newest.last() {
+        for &at in &self.newest {
             pace.step_of(keys).await;
             let (key, after) = &mut self.streams[at];
             stream.turn_to(key);
@@ -289,7 +289,6 @@ impl StreamReading {
             if let Some(last) = stream.read(read).await?.entries.pop() {
                 *after = last.id.previous().or(*after);
             }
-            self.newest.pop();
         }
         Ok(())
     }
@@ -393,8 +392,6 @@ impl StreamReader {
             reading.prepare(stream).await?;
         }
         let answer = driver.attempt(row, reading.to_command()).await?;
-        // A stream without entries is read from its start from now on.
-        reading.newest.clear();
         if let Answer::Value(found) = &answer
             && stream.reads_copy()
         {

@@ -91,6 +91,23 @@ fn a_read_of_several_streams_sees_a_transaction_whole() {
 }
 
 #[test]
+fn a_reader_that_waits_for_the_last_entry_gets_only_that() {
+    let cluster = Cluster::start(1);
+    let node = &cluster.nodes[0];
+    let readers = ["s +", "other s + +"]
+        .map(|streams| blocked(node, &format!("XREAD BLOCK 0 STREAMS {streams}")).0);
+    for line in ["MULTI", "XADD s 1 n early", "XADD s 2 n late", "EXEC"] {
+        ask(node, line);
+    }
+    for reply in readers.map(|mut reader| reader.reply()) {
+        assert!(
+            reply.contains("late") && !reply.contains("early"),
+            "{reply}"
+        );
+    }
+}
+
+#[test]
 fn readers_and_pending_entries_outlast_their_primary() {
     let mut cluster = primary_first(settled_cluster(3, 3));
     ask(&cluster.nodes[0], "XADD s 1 n a");
