@@ -1,7 +1,7 @@
 //! Whether several lists or sorted sets are all empty at one moment.
 //!
-//! A pop tries its keys one after the other, and an element may meanwhile move to a key that the pop has
-//! tried. So only this check allows a null reply.
+//! A blocked client waits in one queue for each key, and an element may meanwhile move between the keys. So
+//! the client gets null at its timeout only after this check, unless no owner can answer for seconds.
 
 use bytes::Bytes;
 use netdb_core::object::CollectionKind;
@@ -23,7 +23,7 @@ const OF_SORTED_SETS: Spec = Spec::family("sorted-set")
     .run(|context, args| find_element(context, args, CollectionKind::SortedSet));
 
 /// Whether none of the keys has an element of this kind. A key of another type has none.
-pub async fn are_empty(
+pub(crate) async fn are_empty(
     driver: &mut Driver,
     keys: &[Bytes],
     kind: CollectionKind,

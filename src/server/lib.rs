@@ -45,7 +45,7 @@ pub mod command_names;
 pub mod connection;
 pub mod data_types;
 pub mod driver;
-pub mod emptiness;
+mod emptiness;
 pub mod execute;
 pub mod failure;
 mod gathering;

@@ -1,5 +1,6 @@
 //! Taking elements from an end of a list or a sorted set, and the commands that try several keys.
 
+use std::slice::from_ref;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,23 +9,20 @@ use netdb_node::request::{CollectionWrite, ELEMENTS_MAX, Reply, Side};
 use netdb_resp::Value;
 use netdb_runtime::ItemDelivery;
 use netdb_server::data_types::{DataType, pop_event};
-use netdb_server::driver::Driver;
-use netdb_server::emptiness::are_empty;
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Args, Blocking, Context, Pace, Pipelining, Worker};
+use netdb_server::primary::first_take::FirstTake;
+use netdb_server::spec::{Args, Blocking, Context, Pipelining, Worker};
 
 use super::arguments::{at_least, positive, side, timeout};
 use crate::elements::{Collection, Elements};
 use crate::report::array_of;
 use crate::rows::CommandResult;
 
-/// How often a pop tries all its keys. An element that another client moves between two keys without a
-/// pause escapes about every second round.
-const ROUNDS_MAX: usize = 32;
-
 /// What was taken from a collection.
 #[derive(Debug, Default)]
 pub(crate) struct Popped {
+    /// The collection that had the elements, if the pop has named several.
+    pub(crate) from: Option<Collection>,
     /// The elements, in the order in which they were popped.
     pub(crate) elements: Elements,
     pub(crate) is_emptied: bool,
@@ -42,28 +40,38 @@ impl Collection {
         side: Side,
         count: u64,
     ) -> Result<Popped, Failure> {
+        self.take_or(&[], worker, side, count).await
+    }
+
+    /// Like [`take`](Self::take), but if the collection is empty, from the first of the `later` keys that has
+    /// elements.
+    async fn take_or(
+        &self,
+        later: &[Bytes],
+        worker: &Worker,
+        side: Side,
+        count: u64,
+    ) -> Result<Popped, Failure> {
         let mut left = usize::try_from(count).unwrap_or(usize::MAX);
-        let mut popped = Popped::default();
+        let mut popped = self.take_some(later, worker, side, left).await?;
+        let mut last_step = 0;
         loop {
-            let Popped {
-                elements,
-                is_emptied,
-                deliveries,
-            } = match self.take_some(worker, side, left).await {
-                Ok(step) => step,
-                Err(failure) if popped.elements.is_empty() => return Err(failure),
-                Err(_) => return Ok(popped),
-            };
-            left = left.saturating_sub(elements.len());
-            let is_last = left == 0 || is_emptied || elements.is_empty();
-            let is_full = worker.memory().take_all(&elements).is_err();
-            popped.elements.extend(elements);
-            popped.deliveries.extend(deliveries);
-            popped.is_emptied = is_emptied;
+            let step = &popped.elements[last_step..];
+            left = left.saturating_sub(step.len());
+            let is_last = left == 0 || popped.is_emptied || step.is_empty();
+            let is_full = worker.memory().take_all(step).is_err();
             if is_last || is_full || worker.memory().ready().await.is_err() {
                 return Ok(popped);
             }
             tokio::task::yield_now().await;
+            let from = popped.from.as_ref().unwrap_or(self);
+            let Ok(more) = from.take_some(&[], worker, side, left).await else {
+                return Ok(popped);
+            };
+            last_step = popped.elements.len();
+            popped.elements.extend(more.elements);
+            popped.deliveries.extend(more.deliveries);
+            popped.is_emptied = more.is_emptied;
         }
     }
 
@@ -71,29 +79,39 @@ impl Collection {
     /// collection before this node could deliver them, it pops again.
     async fn take_some(
         &self,
+        later: &[Bytes],
         worker: &Worker,
         side: Side,
         count: usize,
     ) -> Result<Popped, Failure> {
+        let kind = self.kind;
         loop {
             let stored = worker.namespace().stored_key(self.key.clone());
             let delivery = (!worker.node().is_in_turn()).then(|| {
                 worker
                     .node()
                     .requests()
-                    .delivery(worker.consistency(), stored, self.kind)
+                    .delivery(worker.consistency(), stored, kind)
             });
             let take = CollectionWrite::Take {
                 side,
                 count: count.min(ELEMENTS_MAX),
                 ticket: delivery.as_ref().map(|delivery| delivery.ticket()),
             };
+            let (from, reply) = if later.is_empty() {
+                (None, worker.run_part(self.clone().write(take)).await?)
+            } else {
+                let keys = [from_ref(&self.key), later].concat();
+                // The box keeps the future of a pop with one key small.
+                let (key, reply) = Box::pin(FirstTake { keys, kind, take }.run(worker)).await?;
+                (Some(Self { key, kind }), reply)
+            };
             let Reply::Taken {
                 elements,
                 is_emptied,
                 rows,
                 ..
-            } = worker.run_part(self.clone().write(take)).await?
+            } = reply
             else {
                 return Ok(Popped::default());
             };
@@ -107,6 +125,7 @@ impl Collection {
                 continue;
             }
             return Ok(Popped {
+                from,
                 elements,
                 is_emptied,
                 deliveries: Vec::from_iter(delivery),
@@ -122,11 +141,16 @@ impl Collection {
         count: u64,
     ) -> Result<Elements, Failure> {
         let popped = self.take(worker, side, count).await?;
+        Ok(self.hand_out(worker, side, popped))
+    }
+
+    /// Publishes the keyspace events of a pop, and leaves its deliveries to the connection.
+    fn hand_out(&self, worker: &Worker, side: Side, popped: Popped) -> Elements {
         if !popped.elements.is_empty() {
             self.tell_change(worker, pop_event(self.kind, side), popped.is_emptied);
         }
         worker.outbox().add(popped.deliveries);
-        Ok(popped.elements)
+        popped.elements
     }
 }
 
@@ -209,35 +233,22 @@ impl FirstPop {
         Ok(pop)
     }
 
-    /// Tries each key in turn, and again if an element has meanwhile come to a key that was tried.
+    /// Pops from the first key that has elements, or from the key for which a blocked client was called.
     pub(crate) fn attempt(self, context: &Context<'_>) -> CommandResult {
         let Blocking { keys, kind, .. } = self.among;
-        let keys = context
-            .session
-            .called_for
-            .clone()
-            .map_or(keys, |key| vec![key]);
-        let may_miss = keys.len() > 1 && !context.node.is_in_turn();
-        let mut driver = may_miss.then(|| Driver::within(context));
+        let called_for = context.session.called_for.clone();
+        let keys = called_for.map_or(keys, |key| vec![key]);
         context.begin(|worker| async move {
-            let mut pace = Pace::begin();
-            for _ in 0..ROUNDS_MAX {
-                for key in keys.iter().cloned() {
-                    pace.step_of(keys.len()).await;
-                    let from = Collection { key, kind };
-                    let taken = from
-                        .pop(&worker, self.side, self.count.unwrap_or(1))
-                        .await?;
-                    if !taken.is_empty() {
-                        return Ok(shown(from, taken, self.count.is_some()));
-                    }
-                }
-                let Some(driver) = &mut driver else { break };
-                if are_empty(driver, &keys, kind).await? {
-                    break;
-                }
+            let (key, later) = keys.split_first().ok_or(Failure::SYNTAX)?;
+            let (key, count) = (key.clone(), self.count.unwrap_or(1));
+            let first = Collection { key, kind };
+            let mut popped = first.take_or(later, &worker, self.side, count).await?;
+            let from = popped.from.take().unwrap_or(first);
+            let taken = from.hand_out(&worker, self.side, popped);
+            if taken.is_empty() {
+                return Ok(Value::NULL_ARRAY);
             }
-            Ok(Value::NULL_ARRAY)
+            Ok(shown(from, taken, self.count.is_some()))
         })
     }
 }

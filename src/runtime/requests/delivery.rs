@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use netdb_core::machine::Now;
-use netdb_core::object::{CollectionKind, Ticket};
+use netdb_core::object::{CollectionKind, Ticket, shared_key_of};
 use netdb_node::replication::{CLAIM_OVERDUE_AFTER, ELEMENTS_MAX};
 use netdb_node::request::{CollectionWrite, Consistency, Reply, Request, RequestError};
 use parking_lot::Mutex;
@@ -137,9 +137,13 @@ impl ItemDelivery {
         self.ticket
     }
 
-    /// Notes the `rows` that the pop has claimed, and the `bytes` of their items.
+    /// Notes the `rows` that the pop has claimed, and the `bytes` of their items. A pop of several keys may have
+    /// claimed them in another key than its first.
     pub fn of(mut self, rows: Vec<Bytes>, bytes: usize) -> Self {
         self.share.measure(bytes, Instant::now());
+        if let Some(row) = rows.first() {
+            self.key = shared_key_of(row);
+        }
         self.rows = rows;
         self
     }

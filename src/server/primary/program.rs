@@ -11,6 +11,7 @@ use netdb_resp::{Protocol, Value};
 use netdb_runtime::{CausalSession, Handle};
 use serde::{Deserialize, Serialize};
 
+use super::first_take::FirstTake;
 use crate::access::turn_refusals::AclRefusal;
 use crate::answer::Answer;
 use crate::connection::client_memory::{AnswerAccount, SHORT_REPLY_BYTES};
@@ -19,6 +20,13 @@ use crate::pubsub::script_trace::{ScriptTrace, TraceOptions};
 use crate::pubsub::tracked::{ClientCache, Tracked};
 use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};
+
+/// What a turn runs. `C` is a [`TurnProgram`], which is borrowed for the encoding.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum TurnWork<C = TurnProgram> {
+    Commands(C),
+    Take(FirstTake),
+}
 
 /// Commands, and what they need of their client's session.
 #[derive(Debug, Serialize, Deserialize)]
@@ -158,7 +166,7 @@ impl ProgramClient {
         } = self;
         let limits = TurnLimits::of(shared.client_memory.bytes_max());
         let user = program.user.clone().unwrap_or_default();
-        let request = codec::encode(program).map(|program| Request::Run {
+        let request = codec::encode(&TurnWork::Commands(program)).map(|program| Request::Run {
             keys,
             program: program.into(),
         });
@@ -293,6 +301,9 @@ pub(super) fn is_by_isolation(node: &Handle, error: &RequestError) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use netdb_core::object::CollectionKind;
+    use netdb_node::request::{CollectionWrite, Side};
+
     use super::*;
 
     /// Frames carry these values as opaque bytes, so the samples of frames do not cover them.
@@ -317,8 +328,21 @@ mod tests {
             is_optional: false,
         };
         assert_eq!(
-            codec::encode(&program).unwrap(),
-            b"\0\x0a\0\0\x01\x07\x01\x01u\x02\x10\x01\x05\0\x01\x01\0\x01\x01\x01w\x09\x01\x01\x04PING"
+            codec::encode(&TurnWork::Commands(program)).unwrap(),
+            b"\0\0\x0a\0\0\x01\x07\x01\x01u\x02\x10\x01\x05\0\x01\x01\0\x01\x01\x01w\x09\x01\x01\x04PING"
+        );
+        let take: TurnWork = TurnWork::Take(FirstTake {
+            keys: vec!["a".into(), "b".into()],
+            kind: CollectionKind::List,
+            take: CollectionWrite::Take {
+                side: Side::Last,
+                count: 3,
+                ticket: None,
+            },
+        });
+        assert_eq!(
+            codec::encode(&take).unwrap(),
+            b"\x01\x02\x01a\x01b\x02\x05\x01\x03\0"
         );
         let replies = TurnAnswer::Replies(vec!["a".into()], vec![ScriptTrace::default()]);
         assert_eq!(codec::encode(&replies).unwrap(), b"\0\x01\x01a\x01\0\0\0");

@@ -12,7 +12,7 @@ use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::{Handle, LONG_VALUE_BYTES, aside};
 
-use super::program::{TurnAnswer, TurnProgram, unreadable};
+use super::program::{TurnAnswer, TurnProgram, TurnWork, unreadable};
 use crate::access::apply_reported;
 use crate::access::turn_refusals::TurnRefusals;
 use crate::answer::encode_result;
@@ -33,7 +33,14 @@ pub(crate) async fn run(node: Handle, shared: Arc<ServerState>, program: Bytes) 
         await_disk(&node).await;
     }
     let program: TurnProgram = match codec::decode_message(&program) {
-        Ok(program) => program,
+        Ok(TurnWork::Commands(program)) => program,
+        Ok(TurnWork::Take(take)) => {
+            let answer = take.answer(&node).await;
+            return (shared
+                .exec_lock
+                .exclusively(|| node.end_turn(answer, false)))
+            .await;
+        }
         Err(error) => return node.end_turn(Err(unreadable(error)), false),
     };
     // The asked node has checked only its own copy of the users and the scripts (R102).

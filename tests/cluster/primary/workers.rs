@@ -230,6 +230,33 @@ fn a_pop_of_several_keys_finds_an_element_that_moves_between_them() {
     }
 }
 
+/// The second key gets its element only after the first has one. The long items take another path.
+#[test]
+fn a_worker_that_polls_several_keys_gets_the_element_of_the_first() {
+    let cluster = settled_cluster(3, 3);
+    let long = format!("RPUSH # {}", "x".repeat(70_000));
+    for (add, pop) in [
+        ("RPUSH # x", ["LMPOP", "3", "high", "none", "low", "LEFT"]),
+        ("ZADD # 1 x", ["ZMPOP", "3", "high", "none", "low", "MIN"]),
+        (&long, ["LMPOP", "3", "high", "none", "low", "LEFT"]),
+    ] {
+        for round in 0..20 {
+            let mut worker = cluster.nodes[round % 3].connect();
+            let mut next_key = move || loop {
+                if let Value::Array(taken) = worker.call(&pop).unwrap() {
+                    return text(&taken[0]);
+                }
+            };
+            let taken = thread::spawn(move || [next_key(), next_key()]);
+            let [high, low] = ["high", "low"].map(|key| add.replace('#', key));
+            for line in ["MULTI", &high, &low, "EXEC"] {
+                call(&cluster.nodes[0], line);
+            }
+            assert_eq!(taken.join().unwrap(), ["high", "low"]);
+        }
+    }
+}
+
 #[test]
 fn a_node_that_wakes_pops_from_the_first_key_that_has_an_item() {
     // The primary would ask its own copy, and so would a node whose idle clients share a place.
@@ -368,8 +395,12 @@ fn an_item_whose_reply_is_not_written_goes_back_to_its_place() {
         });
     };
     has(&cluster.nodes[1], 2);
-    for kills_node in [false, true] {
-        let client = Sent::to(&cluster.nodes[1], "LPOP jobs");
+    for (pop, kills_node) in [
+        ("LPOP jobs", false),
+        ("LMPOP 2 none jobs LEFT", false),
+        ("LPOP jobs", true),
+    ] {
+        let client = Sent::to(&cluster.nodes[1], pop);
         has(&cluster.nodes[0], 1);
         if kills_node {
             cluster.nodes[1].kill();
