@@ -233,11 +233,10 @@ impl FirstPop {
         Ok(pop)
     }
 
-    /// Pops from the first key that has elements, or from the key for which a blocked client was called.
+    /// Pops from the first key that has elements.
     pub(crate) fn attempt(self, context: &Context<'_>) -> CommandResult {
         let Blocking { keys, kind, .. } = self.among;
-        let called_for = context.session.called_for.clone();
-        let keys = called_for.map_or(keys, |key| vec![key]);
+        let keys = context.session.called_for.clone().unwrap_or(keys);
         context.begin(|worker| async move {
             let (key, later) = keys.split_first().ok_or(Failure::SYNTAX)?;
             let (key, count) = (key.clone(), self.count.unwrap_or(1));

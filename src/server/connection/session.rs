@@ -110,8 +110,8 @@ pub struct Session {
     pub transaction: Transaction,
     /// Where its popped items wait until their reply is written.
     pub outbox: Arc<ItemOutbox>,
-    /// The key for which a blocked command was called: it pops from no other.
-    pub called_for: Option<Bytes>,
+    /// The keys that a blocked pop tries. The last is the key for which the client was called.
+    pub called_for: Option<Vec<Bytes>>,
     /// The keyspace events to publish, if not those of this node.
     pub events: Option<Arc<Events>>,
     /// The writes and reads of this connection.

@@ -122,7 +122,13 @@ pub(crate) fn wait_to_pop(
     let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
     let call = Postponed::of(context, row, args);
     let moves = Vec::new();
-    let pop = BlockedPop { call, keys, moves };
+    let share_primary = !(context.node.requests()).lie_apart(&stored_keys(context, row, args));
+    let pop = BlockedPop {
+        call,
+        keys,
+        share_primary,
+        moves,
+    };
     Ok(block(context, args, pop, kind, deadline))
 }
 
@@ -154,6 +160,8 @@ impl Postponed {
 struct BlockedPop {
     call: Postponed,
     keys: Vec<Bytes>,
+    /// Whether one decision can try all keys.
+    share_primary: bool,
     /// Registers a blocked move, so that the replies to pushes wait for it.
     moves: Vec<BlockedMove>,
 }
@@ -166,7 +174,10 @@ impl Attempt for BlockedPop {
     }
 
     async fn run(&mut self, called: usize) -> Result<Answer, Failure> {
-        self.call.driver.session_mut().called_for = self.keys.get(called).cloned();
+        // As in Redis, an earlier key that has got an element meanwhile comes first.
+        let first = if self.share_primary { 0 } else { called };
+        let keys = self.keys.get(first..=called).map(<[_]>::to_vec);
+        self.call.driver.session_mut().called_for = keys;
         self.call.run(attempt).await
     }
 

@@ -1,5 +1,6 @@
 //! Workers on several nodes: blocking pops, the hand-over of items, counters and scripts.
 
+use std::assert_matches;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -254,6 +255,23 @@ fn a_worker_that_polls_several_keys_gets_the_element_of_the_first() {
             }
             assert_eq!(taken.join().unwrap(), ["high", "low"]);
         }
+    }
+}
+
+/// The pop finds only its second key filled, and then waits for a script that changes both keys.
+#[test]
+fn a_blocking_pop_beside_a_script_takes_the_old_item_or_that_of_its_first_key() {
+    const SCRIPT: &str = "for n = 1, 2e6 do end \
+        redis.call('LSET', 'low', 0, 'new') return redis.call('RPUSH', 'high', 'new')";
+    let cluster = primary_first(settled_cluster(3, 3));
+    let primary = &cluster.nodes[0];
+    for node in cluster.nodes.iter().cycle().take(9) {
+        call(primary, "DEL high low");
+        call(primary, "RPUSH low old");
+        let mut script = Sent::to(primary, &format!("EVAL \"{SCRIPT}\" 2 high low"));
+        let popped = Sent::to(node, "BLPOP high low 0").lines(5);
+        assert_matches!(&*popped, "*2 $3 low $3 old" | "*2 $4 high $3 new");
+        script.lines(1);
     }
 }
 
