@@ -297,7 +297,10 @@ impl Surveys {
     /// the member is alive, and takes longer than a write may.
     pub(crate) async fn await_member(&self, member: NodeId, work: impl Future) -> bool {
         let stopwatch = self.stopwatch();
-        let is_expected = || self.may_answer(member, Patience::Full, stopwatch.elapsed());
+        let is_expected = || {
+            self.give_up_if_silent(member, stopwatch.elapsed());
+            self.may_answer(member, Patience::Full, stopwatch.elapsed())
+        };
         self.await_while(&stopwatch, work, is_expected).await
     }
 
@@ -328,29 +331,30 @@ impl Surveys {
     /// the survey. Returns how many members are still awaited.
     fn give_up_failed(&self, id: u64, patience: Patience, waited: Duration) -> usize {
         let awaited = (self.table.lock().open.get(&id)).map(|open| open.awaited.clone());
-        let (alive, failed): (Awaitees, Awaitees) = (awaited.into_iter().flatten())
-            .partition(|member| self.may_answer(*member, patience, waited));
-        for member in failed {
-            self.settle(id, member, None);
+        let mut alive = 0;
+        for member in awaited.into_iter().flatten() {
+            self.give_up_if_silent(member, waited);
+            if self.may_answer(member, patience, waited) {
+                alive += 1;
+            } else {
+                self.settle(id, member, None);
+            }
         }
-        alive.len()
+        alive
     }
 
-    /// For how long a member has sent nothing; none if the member is given up. One survey that has `waited`
-    /// in vain gives the member up for all, so the steps of one command do not each wait.
-    fn silence_of(&self, member: NodeId, waited: Duration) -> Option<Duration> {
-        let mut heard = self.heard.lock();
-        let silence = heard.get(&member)?.elapsed();
-        if waited >= SILENT_WAIT_MAX && silence >= SUSPECT_SILENCE_MAX {
-            heard.remove(&member);
-            return None;
+    /// Gives up a member that has been silent while a survey has `waited` in vain. Later surveys do not await the
+    /// member either, so the steps of one command do not each wait.
+    fn give_up_if_silent(&self, member: NodeId, waited: Duration) {
+        if waited >= SILENT_WAIT_MAX {
+            let is_silent = |heard: &Instant| heard.elapsed() >= SUSPECT_SILENCE_MAX;
+            (self.heard.lock()).retain(|id, heard| *id != member || !is_silent(heard));
         }
-        Some(silence)
     }
 
     /// Whether an answer of this member can still be expected, after the survey has `waited` so long.
     fn may_answer(&self, member: NodeId, patience: Patience, waited: Duration) -> bool {
-        let Some(silence) = self.silence_of(member, waited) else {
+        let Some(silence) = self.heard.lock().get(&member).map(Instant::elapsed) else {
             return false;
         };
         let is_trusted = || {

@@ -61,7 +61,8 @@ impl Driver {
         result
     }
 
-    /// Runs a command once, where its `row` says. The client's own command has passed all checks.
+    /// Runs a command once, on this node or on the primary. Nothing is checked, because the command stands for
+    /// a client's command that has passed all checks.
     pub async fn attempt(
         &mut self,
         row: &'static Spec,

@@ -202,13 +202,8 @@ impl StreamReading {
 
     /// Whether there are several streams with a common primary, and no script or transaction orders the reads.
     fn needs_one_state(&self, context: &Context<'_>) -> bool {
-        let keys = self
-            .streams
-            .iter()
-            .map(|(key, _)| context.stored_key(key.clone()));
-        self.streams.len() > 1
-            && may_block(context)
-            && !context.node.requests().lie_apart(&Vec::from_iter(keys))
+        let keys = self.streams.iter().map(|(key, _)| key);
+        self.streams.len() > 1 && may_block(context) && context.share_primary(keys)
     }
 
     /// Whether the count allows more entries than one decision should hand out.

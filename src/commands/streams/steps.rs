@@ -44,7 +44,7 @@ pub(super) struct StreamWorker {
     key: Bytes,
     /// Why the reply may not grow. Then the command takes no further step.
     no_room: Option<Failure>,
-    /// Makes the request for a read that any owner answers. Without it the primary answers.
+    /// Makes the request for a read that any owner answers. None if the primary must answer the reads.
     on_copy: Option<fn(Box<StreamRead>) -> CollectionRead>,
 }
 

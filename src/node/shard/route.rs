@@ -92,8 +92,8 @@ impl PendingForward {
 
     /// Sends the request to the owner `to`, under this id.
     ///
-    /// A report in the request makes other owners wait for that run. After a search in vain they get the report
-    /// apart, and so use it only if the run has come after all.
+    /// An owner waits for the first run that a request reports. If no owner has found that run in time, the
+    /// report therefore travels in a message of its own, which the owner uses only if the run has arrived.
     pub(crate) fn send(&self, call: &mut Call<'_>, me: NodeId, to: NodeId, id: u64) {
         let mut first_run = self.first_run.clone();
         let is_given_up = |reply: &mut Reply| {

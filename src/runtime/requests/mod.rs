@@ -342,9 +342,10 @@ impl Requests<'_> {
 
     /// Whether these stored keys have no common primary, because the cluster is sharded. One script
     /// or transaction cannot use them all then.
-    pub fn lie_apart(self, keys: &[Bytes]) -> bool {
-        let keyspace = self.keyspace();
-        self.is_sharded() && !keys.is_sorted_by(|one, next| keyspace.lie_together(one, next))
+    pub fn lie_apart(self, keys: impl IntoIterator<Item: AsRef<[u8]>>) -> bool {
+        let (keyspace, keys) = (self.keyspace(), keys.into_iter());
+        self.is_sharded()
+            && !keys.is_sorted_by(|one, next| keyspace.lie_together(one.as_ref(), next.as_ref()))
     }
 
     /// Whether one group can decide about these stored keys now, with no member in another region.

@@ -76,8 +76,8 @@ pub(crate) fn attempt(
         };
         match (ran.await, in_steps) {
             (Ok(answer), _) => answer.of_command(&shared, cache.as_ref()),
-            (Err(error), Some((mut call, permit))) if has_steps(&error) && permit.claim() => {
-                call.run(here).await
+            (Err(error), Some((call, permit))) if has_steps(&error) && permit.claim() => {
+                call.run_here().await
             }
             (Err(error), _) => Err(error.into()),
         }
@@ -122,7 +122,7 @@ pub(crate) fn wait_to_pop(
     let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
     let call = Postponed::of(context, row, args);
     let moves = Vec::new();
-    let share_primary = !(context.node.requests()).lie_apart(&stored_keys(context, row, args));
+    let share_primary = context.share_primary(&keys);
     let pop = BlockedPop {
         call,
         keys,
@@ -139,20 +139,15 @@ struct Postponed {
     args: Vec<Bytes>,
 }
 
-/// One of the ways to run a command.
-type Way = fn(&mut Context<'_>, &'static Spec, &mut Args) -> Result<Outcome, Failure>;
-
 impl Postponed {
     fn of(context: &Context<'_>, row: &'static Spec, args: &Args) -> Self {
         let (driver, args) = (Driver::for_client(context), args.all().to_vec());
         Self { driver, row, args }
     }
 
-    async fn run(&mut self, way: Way) -> Result<Answer, Failure> {
-        let (row, mut args) = (self.row, Args::new(self.args.clone()));
-        self.driver
-            .run(|context| way(context, row, &mut args))
-            .await
+    async fn run_here(mut self) -> Result<Answer, Failure> {
+        let (row, args) = (self.row, &mut Args::new(self.args));
+        self.driver.run(|context| here(context, row, args)).await
     }
 }
 
@@ -177,8 +172,9 @@ impl Attempt for BlockedPop {
         // As in Redis, an earlier key that has got an element meanwhile comes first.
         let first = if self.share_primary { 0 } else { called };
         let keys = self.keys.get(first..=called).map(<[_]>::to_vec);
-        self.call.driver.session_mut().called_for = keys;
-        self.call.run(attempt).await
+        let Postponed { driver, row, args } = &mut self.call;
+        driver.session_mut().called_for = keys;
+        driver.attempt(row, args.clone()).await
     }
 
     /// A move takes its item for good.

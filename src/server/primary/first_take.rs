@@ -11,7 +11,7 @@ use netdb_node::request::{CollectionWrite, Reply, Request, RequestError};
 use netdb_runtime::{Handle, Pace};
 use serde::{Deserialize, Serialize};
 
-use super::program::{TurnWork, may_work_in_steps, unreadable};
+use super::program::{TurnWork, answer_in, may_work_in_steps, unreadable};
 use crate::failure::Failure;
 use crate::outcome::succeeded;
 use crate::spec::Worker;
@@ -67,17 +67,10 @@ impl FirstTake {
         }
         let (kind, take) = (self.kind, self.take.clone());
         let work: TurnWork = TurnWork::Take(Self { keys, kind, take });
-        let request = Request::Run {
-            keys: self.keys.clone(),
-            program: codec::encode(&work).map_err(unreadable)?.into(),
-        };
-        match worker.begin_part(request).wait().await {
-            Reply::Ran { answer, .. } => {
-                codec::decode_message(&answer).map(Some).map_err(unreadable)
-            }
-            Reply::Failed(error) if may_work_in_steps(&error) => Ok(None),
-            Reply::Failed(error) => Err(error),
-            _ => Err(unreadable("another kind of reply")),
+        let turn = worker.begin_part(work.request(self.keys.clone())?);
+        match answer_in(turn.wait().await) {
+            Err(error) if may_work_in_steps(&error) => Ok(None),
+            found => found.map(Some),
         }
     }
 

@@ -9,6 +9,7 @@ use netdb_node::TurnLimits;
 use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::{CausalSession, Handle};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::first_take::FirstTake;
@@ -26,6 +27,23 @@ use crate::state::{ClientRecord, ServerState};
 pub(super) enum TurnWork<C = TurnProgram> {
     Commands(C),
     Take(FirstTake),
+}
+
+impl<C: Serialize> TurnWork<C> {
+    /// The request for a turn on the primary of `keys`.
+    pub(super) fn request(&self, keys: Vec<Bytes>) -> Result<Request, RequestError> {
+        let program = codec::encode(self).map_err(unreadable)?.into();
+        Ok(Request::Run { keys, program })
+    }
+}
+
+/// The answer in the reply to a [turn's request](TurnWork::request).
+pub(super) fn answer_in<T: DeserializeOwned>(reply: Reply) -> Result<T, RequestError> {
+    match reply {
+        Reply::Ran { answer, .. } => codec::decode_message(&answer).map_err(unreadable),
+        Reply::Failed(error) => Err(error),
+        _ => Err(unreadable("another kind of reply")),
+    }
 }
 
 /// Commands, and what they need of their client's session.
@@ -166,10 +184,7 @@ impl ProgramClient {
         } = self;
         let limits = TurnLimits::of(shared.client_memory.bytes_max());
         let user = program.user.clone().unwrap_or_default();
-        let request = codec::encode(&TurnWork::Commands(program)).map(|program| Request::Run {
-            keys,
-            program: program.into(),
-        });
+        let request = TurnWork::Commands(program).request(keys);
         let fits = |request: &Request| request.bytes() <= limits.message_bytes;
         let mut request = request.ok().filter(fits);
         let is_optional = program.is_optional;
@@ -181,31 +196,26 @@ impl ProgramClient {
         let sent = request.take_if(|_| at_once).map(&submit);
         async move {
             let sent = sent.or_else(|| request.map(submit));
-            match sent.ok_or(RequestError::TurnTooLarge)?.wait().await {
+            let reply = sent.ok_or(RequestError::TurnTooLarge)?.wait().await;
+            if let Reply::Ran { answer, dots } = &reply {
                 // The memory for clients is full. Drop the long answer of a program that has
                 // written nothing: its client can safely ask again.
-                Reply::Ran { answer, dots }
-                    if dots.is_empty()
-                        && answer.len() > SHORT_REPLY_BYTES
-                        && shared.client_memory.check().is_err() =>
+                if dots.is_empty()
+                    && answer.len() > SHORT_REPLY_BYTES
+                    && shared.client_memory.check().is_err()
                 {
                     let line = format!("-{}\r\n", shared.client_memory.full().line());
-                    Ok(TurnAnswer::Aborted(line.into()))
+                    return Ok(TurnAnswer::Aborted(line.into()));
                 }
-                Reply::Ran { answer, .. } => {
-                    if at_once {
-                        answers.add_unsent(answer.len());
-                    }
-                    let (answer, refusals): (_, Vec<AclRefusal>) =
-                        codec::decode_message(&answer).map_err(unreadable)?;
-                    for refusal in refusals {
-                        shared.access.note(&client, &user, refusal);
-                    }
-                    Ok(answer)
+                if at_once {
+                    answers.add_unsent(answer.len());
                 }
-                Reply::Failed(error) => Err(error),
-                _ => Err(unreadable("another kind of reply")),
             }
+            let (answer, refusals): (_, Vec<AclRefusal>) = answer_in(reply)?;
+            for refusal in refusals {
+                shared.access.note(&client, &user, refusal);
+            }
+            Ok(answer)
         }
     }
 }

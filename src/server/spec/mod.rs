@@ -314,6 +314,12 @@ impl<'a> Context<'a> {
         self.namespace().stored_key(key)
     }
 
+    /// Whether these keys of the client have a common primary, so that one decision can use them all.
+    pub fn share_primary<'k>(&self, keys: impl IntoIterator<Item = &'k Bytes>) -> bool {
+        let stored = keys.into_iter().map(|key| self.stored_key(key.clone()));
+        !self.node.requests().lie_apart(stored)
+    }
+
     /// The deadline after as many milliseconds as the `n`-th argument says; none for 0, which waits
     /// as long as the client is connected. In a transaction or a script the deadline is now.
     pub fn deadline(&self, args: &Args, n: usize) -> Result<Option<Instant>, Failure> {
