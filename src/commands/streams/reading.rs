@@ -1,15 +1,16 @@
 //! `XREAD` and `XREADGROUP`. A reader that finds nothing waits in the wait queues of its streams, and
 //! reads again when the primary calls it.
 //!
-//! A read of several streams must show one state of them. So each attempt runs as a command that does not
-//! block: on a snapshot of the copies, or as one decision where the primary reads.
+//! A read of several streams, or of many entries, must show one state. So each attempt runs as a command that
+//! does not block: on a snapshot of the copies, or as one decision where the primary reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, StreamId};
 use netdb_node::request::{
-    ConsumerWrite, RequestError, Side, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
+    ConsumerWrite, RequestError, STREAM_STEP_MAX, Side, StreamEntry, StreamRead, StreamSpan,
+    StreamStep, StreamWait,
 };
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::Submitted;
@@ -31,7 +32,7 @@ use crate::rows::{COUNT_OPTION, CommandResult, KEY, READ_VALUE, WRITE_BLOCKING, 
 const BLOCK: Arg = Arg::option("milliseconds", "integer", "BLOCK");
 const STREAMS: Arg = Arg::block("streams", &[KEY.multiple(), ID.multiple()]).token("STREAMS");
 
-/// A read that may find a backlog of more entries takes steps on the primary, because all other decisions
+/// A read that finds a backlog of more entries takes steps on the primary, because all other decisions
 /// would wait for it.
 const DECIDED_ENTRIES_MAX: u64 = 10_000;
 
@@ -68,7 +69,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(read),
 ];
 
-/// One attempt at several streams. No client can name these commands.
+/// One attempt at one state of the streams. No client can name these commands.
 const ON_PRIMARY: Spec = BASE
     .keys(Keys::streams_from(1))
     .atomic()
@@ -105,13 +106,13 @@ fn read(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     } else {
         StreamWorker::following(context)
     };
+    let needs_one_state = reading.needs_one_state(context);
     let mut reader = StreamReader {
-        together: reading
-            .needs_one_state(context)
-            .then(|| Driver::for_client(context)),
+        together: needs_one_state.then(|| Driver::for_client(context)),
+        backlog_reader: (needs_one_state && reading.may_be_long())
+            .then(|| StreamWorker::reading(context, Bytes::new())),
         reading,
         stream,
-        has_waited: false,
     };
     if !blocks || !may_block(context) {
         return Ok(
@@ -200,15 +201,51 @@ impl StreamReading {
         Ok(reading)
     }
 
-    /// Whether there are several streams with a common primary, and no script or transaction orders the reads.
+    /// Whether an attempt may take several reads of streams with a common primary, and no script or transaction
+    /// orders these reads.
     fn needs_one_state(&self, context: &Context<'_>) -> bool {
         let keys = self.streams.iter().map(|(key, _)| key);
-        self.streams.len() > 1 && may_block(context) && context.share_primary(keys)
+        let has_steps = self.member.is_none() && self.count > STREAM_STEP_MAX as u64;
+        (self.streams.len() > 1 || has_steps) && may_block(context) && context.share_primary(keys)
     }
 
     /// Whether the count allows more entries than one decision should hand out.
     fn may_be_long(&self) -> bool {
         self.count.saturating_mul(self.streams.len() as u64) > DECIDED_ENTRIES_MAX
+    }
+
+    /// An upper bound of the entries that an attempt would return now.
+    async fn backlog(&self, copy: &mut StreamWorker) -> Result<u64, RequestError> {
+        let (mut backlog, mut pace) = (0, Pace::begin());
+        for (key, after) in &self.streams {
+            pace.step_of(self.streams.len()).await;
+            copy.turn_to(key);
+            let mut of_group = None;
+            if let Some((group, _)) = &self.member {
+                let group = copy
+                    .read(StreamRead::Group(group.clone()))
+                    .await?
+                    .groups
+                    .pop();
+                of_group = group.and_then(|group| match after {
+                    Some(_) => Some(group.pending),
+                    None => u64::try_from(group.lag?).ok(),
+                });
+            }
+            let entries = match of_group {
+                Some(entries) => entries,
+                None => {
+                    (copy
+                        .read(StreamRead::Summary)
+                        .await?
+                        .summary
+                        .unwrap_or_default())
+                    .length
+                }
+            };
+            backlog = entries.min(self.count).saturating_add(backlog);
+        }
+        Ok(backlog)
     }
 
     /// The command for one attempt. `$` must have become an id.
@@ -361,27 +398,16 @@ struct StreamReader {
     stream: StreamWorker,
     /// Runs the attempts at streams that must show one state.
     together: Option<Driver>,
-    has_waited: bool,
+    /// Measures the backlog before a decision, if the count allows a long one. A client that has had to wait has
+    /// no backlog.
+    backlog_reader: Option<StreamWorker>,
 }
 
 impl StreamReader {
     async fn read(&mut self) -> Result<Answer, Failure> {
-        let Self {
-            reading,
-            stream,
-            together,
-            has_waited,
-        } = self;
-        let Some(driver) = together else {
+        let (row, reading, stream) = (self.row().await, &mut self.reading, &mut self.stream);
+        let Some((driver, row)) = self.together.as_mut().zip(row) else {
             return reading.read_each(stream).await.map(Answer::Value);
-        };
-        let row = match &reading.member {
-            None if stream.reads_copy() => &ON_COPY,
-            _ if !*has_waited && reading.may_be_long() => {
-                return reading.read_each(stream).await.map(Answer::Value);
-            }
-            None => &ON_PRIMARY,
-            Some(_) => &GROUP_ON_PRIMARY,
         };
         if reading.member.is_none() {
             reading.prepare(stream).await?;
@@ -395,6 +421,25 @@ impl StreamReader {
             }
         }
         Ok(answer)
+    }
+
+    /// The command that makes the next attempt at one state of the streams. None if the attempt takes steps.
+    async fn row(&mut self) -> Option<&'static Spec> {
+        if self.stream.reads_copy() {
+            return Some(&ON_COPY);
+        }
+        if self.reading.streams.len() == 1 {
+            return None;
+        }
+        if let Some(copy) = &mut self.backlog_reader
+            && self.reading.backlog(copy).await.unwrap_or_default() > DECIDED_ENTRIES_MAX
+        {
+            return None;
+        }
+        Some(match self.reading.member {
+            Some(_) => &GROUP_ON_PRIMARY,
+            None => &ON_PRIMARY,
+        })
     }
 }
 
@@ -429,7 +474,7 @@ impl Attempt for StreamReader {
     }
 
     fn begin_to_wait(&mut self) {
-        self.has_waited = true;
+        self.backlog_reader = None;
         self.stream.read_on_primary();
     }
 

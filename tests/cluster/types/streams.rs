@@ -7,7 +7,7 @@ use netdb_resp::Value;
 use super::ordered::{ask, await_all, check_merges, joined, race};
 use crate::cluster::commands::transcripts::RawClient;
 use crate::support::reshard::{primary_first, settled_cluster};
-use crate::support::{Cluster, LATER, Node, call, eventually, same};
+use crate::support::{Cluster, Connection, LATER, Node, call, eventually, same};
 
 /// A client that waits with this command, and its id.
 fn blocked(node: &Node, command: &str) -> (RawClient, String) {
@@ -49,16 +49,21 @@ fn what_all_nodes_add_goes_to_one_consumer() {
     await_all(&cluster, "TYPE s", "stream");
 }
 
+/// Sends commands that are separated by commas as one pipeline.
+fn call_lines(client: &mut Connection, lines: &str) {
+    let words = |line: &str| line.split(' ').map(str::to_owned).collect();
+    let commands = Vec::from_iter(lines.split(',').map(words));
+    client.call_all(&commands).unwrap();
+}
+
 /// Each transaction adds one entry to both streams, so every reply must have equally many of each.
 #[test]
 fn a_read_of_several_streams_sees_a_transaction_whole() {
     const ROUNDS: usize = 150;
     let cluster = settled_cluster(3, 3);
-    for key in ["a", "b"] {
-        ask(
-            &cluster.nodes[0],
-            &format!("XGROUP CREATE {key} g 0 MKSTREAM"),
-        );
+    for key_and_group in ["a g", "b g", "a h", "b h"] {
+        let create = format!("XGROUP CREATE {key_and_group} 0 MKSTREAM");
+        ask(&cluster.nodes[0], &create);
     }
     let follow = |mut client: RawClient, command: fn(usize) -> String| {
         let mut seen = 0;
@@ -69,23 +74,21 @@ fn a_read_of_several_streams_sees_a_transaction_whole() {
             seen += of_a;
         }
     };
-    let readers: [fn(usize) -> String; 3] = [
+    let readers: [fn(usize) -> String; 4] = [
         |seen| format!("XREAD STREAMS a b {seen} {seen}"),
         |seen| format!("XREAD BLOCK 0 STREAMS b a {seen} {seen}"),
         |_| "XREADGROUP GROUP g c COUNT 200 BLOCK 0 STREAMS a b > >".to_owned(),
+        |_| "XREADGROUP GROUP h c STREAMS a b > >".to_owned(),
     ];
     std::thread::scope(|scope| {
-        for (node, command) in cluster.nodes.iter().zip(readers) {
+        for (node, command) in cluster.nodes.iter().cycle().zip(readers) {
             let client = RawClient::open(node.ports.client);
             scope.spawn(move || follow(client, command));
         }
         let mut writer = cluster.nodes[0].connect();
         for id in 1..=ROUNDS {
             let lines = format!("MULTI,XADD a {id} in-a 1,XADD b {id} in-b 1,EXEC");
-            let words = |line: &str| line.split(' ').map(str::to_owned).collect();
-            writer
-                .call_all(&Vec::from_iter(lines.split(',').map(words)))
-                .unwrap();
+            call_lines(&mut writer, &lines);
         }
     });
 }
@@ -105,6 +108,29 @@ fn a_reader_that_waits_for_the_last_entry_gets_only_that() {
             "{reply}"
         );
     }
+}
+
+/// Each transaction replaces the last entry, so the stream always has the same length.
+#[test]
+fn a_long_read_of_one_stream_sees_one_state() {
+    const LENGTH: usize = 2000;
+    let cluster = settled_cluster(3, 3);
+    let mut writer = cluster.nodes[0].connect();
+    let adds = (1..=LENGTH).map(|id| format!("XADD s {id} field 1"));
+    call_lines(&mut writer, &Vec::from_iter(adds).join(","));
+    let mut reader = RawClient::open(cluster.nodes[1].ports.client);
+    std::thread::scope(|scope| {
+        let reading = scope.spawn(move || {
+            for _ in 0..30 {
+                let reply = reader.call("XREAD STREAMS s 0");
+                assert_eq!(reply.matches("field").count(), LENGTH);
+            }
+        });
+        for last in (LENGTH..).take_while(|_| !reading.is_finished()) {
+            let lines = format!("MULTI,XDEL s {last},XADD s {} field 1,EXEC", last + 1);
+            call_lines(&mut writer, &lines);
+        }
+    });
 }
 
 #[test]
