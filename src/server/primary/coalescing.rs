@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use netdb_node::request::ConsistencyLevel;
 use parking_lot::Mutex;
 
 use super::dispatch::attempt;
@@ -96,9 +97,8 @@ impl CoalescedCalls {
 
     async fn next_answer(&mut self) -> Result<Answer, Failure> {
         let first = self.waiting.iter().take(CALLS_MAX);
-        // A read before the first write needs no round trip.
-        if self.waiting.front().is_some_and(|call| !call.only_reads())
-            && let count @ 2.. = first.take_while(|call| call.is_unsent()).count()
+        if let count @ 2.. = first.take_while(|call| call.is_unsent()).count()
+            && !self.begins_with_local_read()
         {
             self.run_together(count).await;
         }
@@ -111,7 +111,21 @@ impl CoalescedCalls {
             .await
     }
 
-    /// Sends the first `count` calls as one program. The primary may run only the first ones.
+    /// Whether the first call needs no round trip.
+    fn begins_with_local_read(&mut self) -> bool {
+        let context = self.driver.context();
+        let has_copy = |key: &Bytes| context.node.requests().has_copy(key);
+        self.waiting.front().is_some_and(|call| {
+            call.only_reads()
+                && context.consistency().read == ConsistencyLevel::One
+                && stored_keys(&context, call.row, &call.args)
+                    .iter()
+                    .all(has_copy)
+        })
+    }
+
+    /// Sends the first `count` calls as one program. The primary may answer only the first ones, and none if
+    /// the first is a long read.
     async fn run_together(&mut self, count: usize) {
         let ran = {
             let (context, calls) = (self.driver.context(), self.waiting.range(..count));

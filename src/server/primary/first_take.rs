@@ -11,14 +11,10 @@ use netdb_node::request::{CollectionWrite, Reply, Request, RequestError};
 use netdb_runtime::{Handle, Pace};
 use serde::{Deserialize, Serialize};
 
-use super::program::{TurnWork, answer_in, may_work_in_steps, unreadable};
+use super::program::{SHORT_ANSWER_BYTES, TurnWork, answer_in, may_work_in_steps, unreadable};
 use crate::failure::Failure;
 use crate::outcome::succeeded;
 use crate::spec::Worker;
-
-/// Longer elements are taken by an ordinary pop, which leaves them out of the log. The answer of a turn is
-/// logged whole.
-const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 /// The keys of a pop, and what it takes from the first that has elements.
 #[derive(Debug, Serialize, Deserialize)]
@@ -32,7 +28,8 @@ pub struct FirstTake {
 }
 
 /// The index of the first key that is not empty, or else of the last key. The reply of that key is left out,
-/// and nothing is taken, if its elements are [long](ANSWER_BYTES_MAX).
+/// and nothing is taken, if its elements are [long](SHORT_ANSWER_BYTES). An ordinary pop leaves such
+/// elements out of the log.
 type Found = (usize, Option<Reply>);
 
 impl FirstTake {
@@ -84,7 +81,7 @@ impl FirstTake {
             .await;
         let found: Found = (
             at,
-            Some(reply).filter(|reply| reply.bytes() <= ANSWER_BYTES_MAX),
+            Some(reply).filter(|reply| reply.bytes() <= SHORT_ANSWER_BYTES),
         );
         if found.1.is_none() {
             turn.discard();

@@ -8,7 +8,7 @@
 //! A plain write would have to wait for the decisions before it, and then take its own round trip. So a
 //! short one becomes a decision too, and travels with them.
 //!
-//! No request follows a call that may take further steps. Short calls behind such a call are
+//! No request follows a read, or a call that may take further steps. Short calls behind such a call are
 //! [coalesced](super::coalescing) instead.
 //!
 //! `MULTI`, the queued commands and `EXEC` do not wait either. A transaction is one such request if
@@ -54,6 +54,10 @@ const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
 /// deletes the elements in one step, as it does if the expiry time has passed.
 const DELETED_ELEMENTS_MAX: u64 = 8_192;
 
+/// Most elements of a key whose read is coalesced, unless the read takes the same time for any key. All other
+/// decisions wait while the primary reads.
+const READ_ELEMENTS_MAX: u64 = 1_024;
+
 /// A call that need not wait for earlier decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PipelinedCall {
@@ -79,7 +83,8 @@ impl PipelinedCall {
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
         let waits = match pipelining {
-            Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Coalesces => true,
+            Pipelining::Waits | Pipelining::WaitsForAll => true,
+            Pipelining::Coalesces | Pipelining::Reads => true,
             Pipelining::Plain(PlainWrite::Other) => pending.is_none(),
             Pipelining::Plain(PlainWrite::Push) => {
                 pending.is_none() && !context.node.requests().is_sharded()
@@ -145,13 +150,17 @@ impl PipelinedCall {
         }
         let (requests, keys) = (context.node.requests(), stored_keys(context, row, args));
         let is_program = row.is_program_in(context, args);
-        // A turn deletes elements one by one, where a plain write deletes a range.
-        let is_small = |key: &Bytes| {
-            let contents = context.contents(partition_of(context, Some(key)), key);
-            contents.is_some_and(|key| key.elements <= DELETED_ELEMENTS_MAX)
+        let all_hold = |is_small: fn(KeyContents) -> bool| {
+            let contents = |key| context.contents(partition_of(context, Some(key)), key);
+            keys.iter().all(|key| contents(key).is_some_and(is_small))
         };
+        // A turn deletes elements one by one, where a plain write deletes a range.
         let may_delete = row.is(CommandFlags::WRITE) && matches!(row.group, "generic" | "string");
-        let deletes_few = || !may_delete || keys.iter().all(is_small);
+        let deletes_few = || !may_delete || all_hold(|key| key.elements <= DELETED_ELEMENTS_MAX);
+        let reads_few = || {
+            row.is(CommandFlags::FAST)
+                || all_hold(|key| !key.has_value && key.elements <= READ_ELEMENTS_MAX)
+        };
         let mut pipelining = row.pipelining_of(args, is_program);
         let is_fit = match pipelining {
             Pipelining::Last | Pipelining::Short => true,
@@ -161,9 +170,10 @@ impl PipelinedCall {
             Pipelining::Plain(PlainWrite::Comparing) => true,
             Pipelining::Plain(write) => pending.has_room_for(write) && deletes_few(),
             Pipelining::Coalesces => pending.has_room_for(PlainWrite::Other) && deletes_few(),
+            Pipelining::Reads => pending.has_room_for(PlainWrite::Other) && reads_few(),
             Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Pops => false,
         };
-        // The reply to a coalesced call is short, and must not count among the long ones.
+        // The reply to a coalesced write is short, and must not count among the long ones.
         if pipelining == Pipelining::Long {
             pipelining = Pipelining::Short;
         }
@@ -377,11 +387,11 @@ impl DecisionPipeline {
         let (Some(last), Some(row)) = (self.last, row.filter(|row| row.accepts(args.len()))) else {
             return false;
         };
-        // A call that would otherwise wait is coalesced, except behind a program. The program may be a
-        // transaction, which loses its right to run in steps when a later command begins.
-        let would_wait = !last.is_program
+        // A call that would otherwise wait is coalesced, except behind a transaction, which loses its right to
+        // run in steps when a later command begins.
+        let would_wait = last.name != "exec"
             && !context.session.transaction.is_queueing()
-            && row.pipelining_of(args, false) == Pipelining::Coalesces;
+            && row.pipelining_of(args, false).only_coalesces();
         if would_wait || last.is_coalesced || last.pipelining.may_take_steps() {
             // `add` opens the pipeline again when the call has begun.
             self.last = None;
@@ -419,11 +429,14 @@ impl DecisionPipeline {
     pub(crate) fn add(&mut self, call: PipelinedCall) {
         let is_plain = matches!(
             call.pipelining,
-            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other) | Pipelining::Coalesces
-        );
+            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other)
+        ) || call.pipelining.only_coalesces();
         self.plain_in_a_row = if is_plain { self.plain_in_a_row + 1 } else { 0 };
         self.bytes = self.bytes.saturating_add(call.bytes);
-        self.long_count += usize::from(call.pipelining == Pipelining::Long);
+        self.long_count += usize::from(matches!(
+            call.pipelining,
+            Pipelining::Long | Pipelining::Reads
+        ));
         let fitting = PENDING_REPLY_BYTES_MAX / self.expected_bytes.max(1);
         let has_room = self.long_count < fitting.clamp(1, LONG_PENDING_MAX);
         self.last = has_room.then_some(call);

@@ -22,6 +22,10 @@ use crate::pubsub::tracked::{ClientCache, Tracked};
 use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};
 
+/// The answer of a turn is logged whole on every voter. So a turn avoids a longer answer if its client has
+/// another way to get the data.
+pub(super) const SHORT_ANSWER_BYTES: usize = 64 * 1024;
+
 /// What a turn runs. `C` is a [`TurnProgram`], which is borrowed for the encoding.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum TurnWork<C = TurnProgram> {
@@ -61,8 +65,8 @@ pub(crate) struct TurnProgram {
     /// Whether the program is a script or transaction, which cannot run in steps if its keys have
     /// different primaries.
     pub(crate) needs_together: bool,
-    /// Whether a [long](netdb_node::Draft::is_long) turn may leave the last commands undone. The answer
-    /// then has replies only for the commands that have run.
+    /// Whether the last commands may be left undone, if the turn or its answer gets
+    /// [long](netdb_node::Draft::is_long). The answer then has no replies for them.
     pub(crate) may_end_early: bool,
     pub(crate) traced: TraceOptions,
     /// Stored keys, with the fingerprints that they must still have.
