@@ -81,7 +81,7 @@ pub enum RequestError {
     /// Too few replicas confirmed the write in time. The write stays in effect on the replicas that
     /// have it, and still spreads to the others.
     #[error(
-        "write is on {confirmed} of {needed} replicas after {waited:?}; it is not undone and is \
+        "write is on {confirmed} of {needed} replicas after {waited:.0?}; it is not undone and is \
          still being replicated"
     )]
     Unconfirmed {
@@ -106,7 +106,7 @@ pub enum RequestError {
         needed: usize,
     },
     /// Too few replicas answered a read in time.
-    #[error("only {answered} of {needed} replicas answered the read after {waited:?}")]
+    #[error("only {answered} of {needed} replicas answered the read after {waited:.0?}")]
     Unanswered {
         /// Replicas that answered, this node included.
         answered: usize,
@@ -164,7 +164,7 @@ pub enum RequestError {
     },
     /// An owner of the key was asked and did not answer. A write may or may not have been done.
     #[error(
-        "the key's owner did not answer within {waited:?}; a write may or may not have been applied"
+        "the key's owner did not answer within {waited:.0?}; a write may or may not have been applied"
     )]
     OwnerSilent {
         /// How long the node waited.
@@ -185,7 +185,7 @@ pub enum RequestError {
     Undecided(u16),
     /// As [`Unconfirmed`](Self::Unconfirmed), on a node that has met no member since it started.
     #[error(
-        "write is on {confirmed} of {needed} replicas after {waited:?}: this node is still \
+        "write is on {confirmed} of {needed} replicas after {waited:.0?}: this node is still \
          joining, and has reached no other member since it started; the write is not undone and is \
          still being replicated"
     )]
@@ -225,7 +225,7 @@ pub enum RequestError {
     NoTerm(u16),
     /// Scripts, the removal of a large key, or this node's writes on their way to a far primary have taken too long. Nothing was changed.
     #[error(
-        "the primary was busy with scripts or a deletion for {waited:?}; try again, or call SCRIPT KILL"
+        "the primary was busy with scripts or a deletion for {waited:.0?}; try again, or call SCRIPT KILL"
     )]
     PrimaryBusy {
         /// How long the request waited.
