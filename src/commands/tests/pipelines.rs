@@ -49,14 +49,20 @@ async fn a_short_plain_write_travels_with_the_decision_before_it() {
 }
 
 #[tokio::test]
-async fn a_plain_write_waits_if_it_is_long_or_one_of_many_or_behind_a_script() {
+async fn a_plain_write_waits_if_it_is_long_or_one_of_many() {
     let lines = format!("INCR n\nSADD s{}\nINCR n\n", " a".repeat(64));
     expect_runs(&lines, &[1, 1], ":1\r\n:1\r\n:2\r\n").await;
     let lines = format!("INCR n\n{}INCR n\n", "SET k v\n".repeat(20));
     let replies = format!(":1\r\n{}:2\r\n", "+OK\r\n".repeat(20));
     expect_runs(&lines, &[17, 1], &replies).await;
+}
+
+#[tokio::test]
+async fn plain_writes_behind_a_program_are_coalesced() {
     let lines = "EVAL \"return 1\" 0\nSET n 7\nINCR n\n";
     expect_runs(lines, &[1, 1], ":1\r\n+OK\r\n:8\r\n").await;
+    let lines = "MSET a 1 b 2\nEXPIRE a 100\nEXPIRE b 100\n".repeat(3);
+    expect_runs(&lines, &[1, 1], &"+OK\r\n:1\r\n:1\r\n".repeat(3)).await;
 }
 
 #[tokio::test]

@@ -8,8 +8,8 @@
 //! A plain write would have to wait for the decisions before it, and then take its own round trip. So a
 //! short one becomes a decision too, and travels with them.
 //!
-//! No request follows a read, or a call that may take further steps. Short calls behind such a call are
-//! [coalesced](super::coalescing) instead.
+//! A short call that cannot travel with the pending decisions is [coalesced](super::coalescing) instead. That
+//! is so for a read, and for every call behind one that may take further steps.
 //!
 //! `MULTI`, the queued commands and `EXEC` do not wait either. A transaction is one such request if
 //! nothing of it is left to this node (`transaction::remote`); otherwise later commands wait for it.
@@ -46,7 +46,7 @@ const PLAIN_IN_A_ROW_MAX: usize = 16;
 /// Most bytes of a plain write that becomes a decision. A longer one takes more time than a round trip.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
 
-/// A plain write waits if the pending decisions have more bytes than this, or include a program. Such
+/// A plain write does not travel with decisions that have more bytes than this, or include a program. Such
 /// decisions may make its key too large to be replaced in one step, or may need several steps themselves.
 const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
 
@@ -387,42 +387,35 @@ impl DecisionPipeline {
         let (Some(last), Some(row)) = (self.last, row.filter(|row| row.accepts(args.len()))) else {
             return false;
         };
-        // A call that would otherwise wait is coalesced, except behind a transaction, which loses its right to
-        // run in steps when a later command begins.
-        let would_wait = last.name != "exec"
-            && !context.session.transaction.is_queueing()
-            && row.pipelining_of(args, false).only_coalesces();
-        if would_wait || last.is_coalesced || last.pipelining.may_take_steps() {
-            // `add` opens the pipeline again when the call has begun.
-            self.last = None;
-            let call = PipelinedCall::coalesced(context, row, args, self);
-            context.session.admitted = call.filter(|call| last.shares_group(context, *call));
-            return context.session.admitted.is_some();
+        let (session, are_events_told) = (&*context.session, context.events().are_told());
+        let is_queued = session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE);
+        let takes_followers = !last.is_coalesced && !last.pipelining.may_take_steps();
+        if is_queued || matches!(row.name, "multi" | "exec") {
+            let sends_nothing = is_queued || row.name == "multi";
+            return takes_followers
+                && !are_events_told
+                && (sends_nothing || session.causal_session.last_decision().follow());
         }
-        // The probe for a new key must see the decisions before it.
-        if context.events().has(Events::NEW) {
-            return false;
-        }
-        let are_events_told = context.events().are_told();
-        let is_queued = context.session.transaction.is_queueing() && !row.is(CommandFlags::AT_ONCE);
-        let mut call = None;
-        let follows = if is_queued || matches!(row.name, "multi" | "exec") {
-            !are_events_told
-        } else {
-            // `add` opens the pipeline again when the call has begun as a decision.
-            self.last = None;
-            let is_program = row.is_program_in(context, args);
-            call = PipelinedCall::of(context, row, args, is_program, Some(self));
-            call.is_some_and(|call| {
-                let is_alike = (call.name, call.is_program) == (last.name, last.is_program);
-                last.shares_group(context, call) && (!are_events_told || is_alike)
-            })
+        // `add` opens the pipeline again when the call has begun.
+        self.last = None;
+        let shares_group = |call: &PipelinedCall| last.shares_group(context, *call);
+        let follows = |call: &PipelinedCall| {
+            let is_alike = (call.name, call.is_program) == (last.name, last.is_program);
+            shares_group(call)
+                && (!are_events_told || is_alike)
+                && context.session.causal_session.last_decision().follow()
         };
-        let sends_nothing = is_queued || row.name == "multi";
-        let is_admitted =
-            follows && (sends_nothing || context.session.causal_session.last_decision().follow());
-        context.session.admitted = call.filter(|_| is_admitted);
-        is_admitted
+        // The probe for a new key must see the decisions before it.
+        let mut call = (takes_followers && !context.events().has(Events::NEW))
+            .then(|| row.is_program_in(context, args))
+            .and_then(|is_program| PipelinedCall::of(context, row, args, is_program, Some(self)))
+            .filter(follows);
+        // A transaction would lose its right to run in steps, for a call that does not even travel with it.
+        if call.is_none() && last.name != "exec" {
+            call = PipelinedCall::coalesced(context, row, args, self).filter(shares_group);
+        }
+        context.session.admitted = call;
+        call.is_some()
     }
 
     /// Notes that a call has begun, and that it or an earlier call is pending.
@@ -430,7 +423,9 @@ impl DecisionPipeline {
         let is_plain = matches!(
             call.pipelining,
             Pipelining::Plain(PlainWrite::Push | PlainWrite::Other)
-        ) || call.pipelining.only_coalesces();
+                | Pipelining::Coalesces
+                | Pipelining::Reads
+        );
         self.plain_in_a_row = if is_plain { self.plain_in_a_row + 1 } else { 0 };
         self.bytes = self.bytes.saturating_add(call.bytes);
         self.long_count += usize::from(matches!(

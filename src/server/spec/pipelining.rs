@@ -54,11 +54,6 @@ impl Pipelining {
         matches!(self, Self::Last | Self::Pops)
     }
 
-    /// Whether the call is no request for the primary, but may share a program with its neighbours.
-    pub(crate) fn only_coalesces(self) -> bool {
-        matches!(self, Self::Coalesces | Self::Reads)
-    }
-
     /// Whether the call may become a decision after it has begun.
     pub(crate) fn waits_for_forwarded(self) -> bool {
         matches!(
