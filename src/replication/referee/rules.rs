@@ -92,7 +92,11 @@ impl<'a> Rules<'a> {
     /// The write of an isolated node may be later than a push that was held up, so a plain version counts
     /// only if its writer has asked for a review. A row that a pop has claimed is left to the settling of
     /// that claim.
-    fn rivals(&self, push: &Push, row: &[u8]) -> Result<Versions, StoreError> {
+    ///
+    /// At the end of a deletion the writer's own earlier versions count too. The writer may have seen them
+    /// deleted by a write that has not reached the referee.
+    fn rivals(&self, overlap: &Overlap, row: &[u8]) -> Result<Versions, StoreError> {
+        let push = overlap.push();
         let Object {
             mut versions,
             context,
@@ -107,7 +111,11 @@ impl<'a> Rules<'a> {
                 && !self.breaks(InjectedFault::KeepCountedItems)
                 || self.breaks(InjectedFault::OrderUnreviewedWrites)
         };
-        versions.retain(|dot, _| !is_exempt && dot.actor != push.dot.actor && is_ordered(dot));
+        let is_rival = |dot: Dot| {
+            dot.actor != push.dot.actor
+                || overlap.review() == Review::DeletionEnd && dot.n < push.dot.n
+        };
+        versions.retain(|dot, _| !is_exempt && is_rival(dot) && is_ordered(dot));
         Ok(versions)
     }
 
@@ -129,7 +137,7 @@ impl<'a> Rules<'a> {
         }
         let now_ms = (self.wall_ms).max(own.map_or(0, |own| own.hlc.wall_ms()));
         let shows_rival = |row: &Bytes, expiry: &Expiry| -> Result<bool, StoreError> {
-            let mut unseen = self.rivals(push, row)?.within(expiry);
+            let mut unseen = self.rivals(overlap, row)?.within(expiry);
             unseen.retain(|dot, _| !push.context.contains(dot));
             Ok(unseen.value_at(now_ms).is_some())
         };
@@ -173,7 +181,7 @@ impl<'a> Rules<'a> {
             }
         }
         for row in &rows {
-            let rivals = self.rivals(push, row)?;
+            let rivals = self.rivals(overlap, row)?;
             if rivals.value_at(self.wall_ms).is_some() {
                 verdict.correction = Correction::Count(1);
             }
@@ -181,7 +189,7 @@ impl<'a> Rules<'a> {
         }
         // An expiry that hides elements must stay, or those elements would return.
         let end = end_row(key);
-        for (dot, version) in self.rivals(push, &end)?.iter() {
+        for (dot, version) in self.rivals(overlap, &end)?.iter() {
             if !push.context.contains(dot) && hides_before(version) == 0 {
                 add_loser(&mut verdict.losers, &end, dot);
             }

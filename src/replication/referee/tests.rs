@@ -174,6 +174,21 @@ fn a_write_waits_for_the_removal_that_its_verdict_relies_on() {
     assert_eq!(corrections(&conflicts), [1, 0].map(Correction::Count));
 }
 
+/// The push of the third node has reached the writer, and is still on its way to the primary.
+#[test]
+fn a_deletion_takes_an_own_element_that_its_writer_has_seen_deleted() {
+    let (mut primary, mut writer, mut third) = (Primary::new(), copy(2), copy(3));
+    let added = put(&mut writer, member());
+    primary.receive(&added, Review::Write);
+    assert!(third.apply_pushes([&added], 0)[0].is_ok());
+    let removal = write(&mut third, member(), Write::Delete);
+    assert!(writer.apply_pushes([&removal], 0)[0].is_ok());
+    let deletion = write(&mut writer, KEY, Write::DeleteMissing(None));
+    assert!(primary.receive(&deletion, Review::DeletionEnd).is_empty());
+    let conflicts = primary.begin_decision().overlaps;
+    assert!(conflicts[0].losers()[&member()].contains(added.dot));
+}
+
 /// The copy still has an element of a decision, which a pending decision removes.
 #[test]
 fn a_deletion_of_a_missing_key_counts_no_element_that_a_decision_has_removed() {
