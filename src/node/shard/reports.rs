@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use netdb_core::clock::{Clock, Dot, DotSet, NodeId};
 use netdb_core::machine::Instant;
-use netdb_core::object::shared_key_of;
+use netdb_core::object::{Name, shared_key_of};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Asker, Call, ForwardId, PeerMessage, Reply, Review, View};
 use netdb_store::Partition;
@@ -156,7 +156,8 @@ impl KeptReports {
     }
 
     /// Cancels the reviews of the pushes that withdrawn attempts have made (R86). Another owner may have
-    /// answered such a request, so writes that arrived earlier may be later ones.
+    /// answered such a request, so writes that arrived earlier may be later ones. A `SET` keeps its review,
+    /// because its second run always writes, and so lets the referee [recognise](super::repeats) the first.
     pub(crate) fn cancel_withdrawn_reviews(&self, batch: &mut PushBatch) {
         let id = batch.partition;
         if !self.withdrawals.iter().any(|(of, _)| *of == id) {
@@ -170,7 +171,9 @@ impl KeptReports {
         for one in batch.pushes.iter_mut().rev() {
             key = Some(shared_key_of(&one.push.key))
                 .filter(|own| last_dots.contains(one.push.dot) || key.as_ref() == Some(own));
-            if key.is_some() {
+            let is_set =
+                Name::of(&one.push.key) == Name::Value && one.push.versions.contains(one.push.dot);
+            if key.is_some() && !is_set {
                 one.review = Review::None;
             }
         }

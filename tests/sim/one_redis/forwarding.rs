@@ -12,7 +12,7 @@ use netdb_store::InjectedFault;
 use super::{FAULTS, Failing, INVARIANT, PROMPT, rows_are_lost};
 use crate::canaries::{FAILOVER_MS, Played, notices, play, sharded, with};
 use crate::clients::pool::Command::{
-    self, Add, Del, Get, GetField, Incr, IsMember, Length, Push, PushInScript, Remove, Set,
+    self, Add, Del, Get, GetField, GetSet, Incr, IsMember, Length, Push, PushInScript, Remove, Set,
     SetField,
 };
 use crate::clients::pool::IGNORED;
@@ -792,7 +792,7 @@ fn a_repeated_write_does_not_lose_its_count_to_its_own_first_run() {
 
 /// An owner makes a deletion and stalls. A second owner repeats the deletion, a client writes the key again,
 /// and then the first run reaches the referee: in its old stream, or sent again on a new one.
-fn write_after_a_repeated_deletion(
+fn write_after_a_repeated_write(
     world: &mut World,
     [first, deletion, later, read]: [Command; 4],
     is_sent_again: bool,
@@ -837,9 +837,49 @@ fn the_first_run_of_a_repeated_deletion_must_not_remove_a_later_write() {
     ] {
         let profiles = with(InjectedFault::ReviewWithdrawnRuns, sharded());
         notices(INVARIANT, profiles, |world| {
-            write_after_a_repeated_deletion(world, commands, is_sent_again)
+            write_after_a_repeated_write(world, commands, is_sent_again)
         });
     }
+}
+
+#[test]
+fn the_first_run_of_a_repeated_set_must_not_replace_a_later_write() {
+    for later in [Incr, GetSet(3), Set(3), Del] {
+        for is_sent_again in [true, false] {
+            let story = |world: &mut World| {
+                write_after_a_repeated_write(world, [Set(1), Set(2), later, Get], is_sent_again)
+            };
+            play("repeated-set", sharded(), story).expect("it holds");
+        }
+    }
+}
+
+/// The asker withdraws a `SET` that has run, and the withdrawal reaches the primary before the push does. The
+/// `SET` once merged with the decision, which had the later timestamp and had not seen the value.
+#[test]
+fn a_withdrawn_set_is_ordered_after_a_decision_that_has_missed_it() {
+    let story = |world: &mut World| {
+        let [primary, owner, _, outsider] = world.warm_up_sharded()?;
+        // The asker stays with the owner that has stood in for the primary.
+        let stall = Strike::Stall(Some(primary));
+        world.strike(outsider, stall, Duration::from_millis(700));
+        world.command(outsider, Set(1))?;
+        world.pass(5_000)?;
+        let checked = world.pool.checked;
+        world.plan.profile.has_strikes = true;
+        world.nodes[primary].skew_ms += 200;
+        world.strike(owner, stall, Duration::from_millis(100));
+        world.nodes[primary].struck = None;
+        world.send_to_pool(0, &[(outsider, Set(2)), (primary, GetSet(3))]);
+        world.pass(70)?;
+        world.nodes[primary].skew_ms -= 200;
+        world.close_link(outsider, owner);
+        world.pass(2_000)?;
+        world.command(primary, Get)?;
+        assert_eq!(world.pool.checked, checked + 3, "a command was excused");
+        Ok(())
+    };
+    play("withdrawn-set", sharded(), story).expect("it holds");
 }
 
 /// An owner's streams stall while its own client and an asker write one element. The referee once took the

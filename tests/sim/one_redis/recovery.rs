@@ -32,7 +32,7 @@ impl World {
     }
 
     /// Two nodes see the link between them close.
-    fn close_link(&mut self, one: usize, other: usize) {
+    pub(super) fn close_link(&mut self, one: usize, other: usize) {
         for (node, peer) in [(one, self.nodes[other].id), (other, self.nodes[one].id)] {
             self.act(node, |process, now| process.link(now, peer, false));
         }
