@@ -224,6 +224,14 @@ impl<'a> StepContext<'a> {
         self.replica.is_current(self.call(), id, origin, arrived)
     }
 
+    /// Whether one of the group's copies is [far behind](Replica::is_far_behind).
+    pub(crate) fn is_far_behind(&self) -> bool {
+        match self.scope {
+            Whole => self.keyspace.all().any(|id| self.replica.is_far_behind(id)),
+            Part(id) => self.replica.is_far_behind(id),
+        }
+    }
+
     /// Whether a member owns none of the group's keys, and so holds no lease for them.
     pub(crate) fn is_guest(&self, id: NodeId) -> bool {
         !(self.owners.owners.contains(&id) || id == self.me && self.owners.is_owner)

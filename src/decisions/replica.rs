@@ -162,6 +162,11 @@ pub trait Replica: Send + Sync {
         true
     }
 
+    /// Whether another owner has had writes of a partition for so long that requests do not wait for them.
+    fn is_far_behind(&self, _id: PartitionId) -> bool {
+        false
+    }
+
     /// Whether the other owners have refused this node a lease for long, because it keeps stalling.
     fn is_suspected(&self, _now: Instant) -> bool {
         false

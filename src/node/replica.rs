@@ -232,6 +232,10 @@ impl Replica for LocalReplica {
         self.coordinator.may_decide(call, id, origin, arrived)
     }
 
+    fn is_far_behind(&self, id: PartitionId) -> bool {
+        self.coordinator.is_far_behind(id)
+    }
+
     fn is_suspected(&self, now: Instant) -> bool {
         self.copies.leases().is_suspected(now)
     }

@@ -87,7 +87,8 @@ pub enum Fitness {
     Unable,
     /// The node is stopping or leaving, lacks data, or accepts only deletions.
     Reluctant,
-    /// The node keeps stalling. On a machine that is starved of processor time, all nodes do.
+    /// The node keeps stalling, or its copy is far behind. On a machine that is starved of processor time, all
+    /// nodes stall.
     Stalling,
     /// The node is healthy.
     Fit,

@@ -272,4 +272,6 @@ pub enum InjectedFault {
     AwaitPrimaryInIsolation,
     /// N140: an owner that fetches a forwarded write gets no report of it (R105).
     FetchWithoutReports,
+    /// N141: a primary stays although its copy is far behind (R106).
+    LeadFromBehind,
 }

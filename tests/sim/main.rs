@@ -91,10 +91,10 @@ const RARE_SEEDS_MAX: u64 = 600;
 
 /// For each profile, the seeds that met its rarest events last. They run before the search for such seeds.
 const RARE_SEEDS: [(&str, &[u64]); 4] = [
-    ("storm", &[21, 33, 78, 381]),
+    ("storm", &[21, 33, 78, 179, 381]),
     ("resharding", &[7, 8]),
-    ("queues on 3", &[3, 4, 14, 38]),
-    ("queues on 5", &[3, 12, 20]),
+    ("queues on 3", &[3, 4, 14, 16, 38]),
+    ("queues on 5", &[3, 12, 18, 20]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.
@@ -649,7 +649,7 @@ fn without_waiting_for_slow_disks_confirmed_writes_are_lost() {
 fn without_a_flush_confirmed_writes_are_lost() {
     let mut profile = Profile::slow_disks();
     profile.options.mutation = Some(InjectedFault::NeverFlush);
-    assert!(is_seen(&profile, 55, "no_forced_write_is_forgotten"));
+    assert!(is_seen(&profile, 18, "no_forced_write_is_forgotten"));
 }
 
 /// Squalls are used to find broken rules, so they must hold when no rule is broken.

@@ -28,9 +28,9 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::ForgottenDotsAreVoid, 0),
     (InjectedFault::DeleteWithoutDot, 0),
     (InjectedFault::PruneDeadActors, 0),
-    (InjectedFault::CommitClockBeforeRows, 6),
+    (InjectedFault::CommitClockBeforeRows, 12),
     (InjectedFault::ReuseActorAfterDrop, 0),
-    (InjectedFault::CloseWithoutFreeze, 22),
+    (InjectedFault::CloseWithoutFreeze, 12),
     (InjectedFault::StripUpToMaximum, 2),
     (InjectedFault::FillUpToMaximum, 0),
     (InjectedFault::FullSyncWithoutRows, 0),
@@ -40,8 +40,8 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::FullSyncRowsBeforeEnd, 16),
     (InjectedFault::DeltaSplitsKey, 3),
     (InjectedFault::TakeOverSumsTooEarly, 43),
-    (InjectedFault::WriteMissesArrivingRows, 20),
-    (InjectedFault::DeleteClaimsUnseenWrites, 450),
+    (InjectedFault::WriteMissesArrivingRows, 25),
+    (InjectedFault::DeleteClaimsUnseenWrites, 332),
     (InjectedFault::DeleteRangeTooEarly, 1),
 ];
 

@@ -11,6 +11,7 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 use netdb_raft::Raft;
 use netdb_replication::{Fitness, GroupFate, LossReason, SelfReport};
+use netdb_store::InjectedFault;
 
 use super::{GroupSeat, RaftGroup};
 use crate::context::{DECISION_WAIT, StepContext};
@@ -86,6 +87,7 @@ impl RaftGroup {
         {
             Fitness::Reluctant
         } else if context.replica.is_suspected(context.now.mono)
+            || would_delay_decisions(self.seat.as_ref(), context)
             || self
                 .seat
                 .as_ref()
@@ -321,4 +323,13 @@ impl GroupSeat {
         }
         None
     }
+}
+
+/// Whether this node would have to fetch many writes before it could decide (R106). A primary hands over only
+/// when a request has waited for those writes.
+fn would_delay_decisions(seat: Option<&GroupSeat>, context: &StepContext<'_>) -> bool {
+    let lead = seat.and_then(|seat| seat.lead.as_ref());
+    lead.is_none_or(|lead| lead.has_awaited_lease(context))
+        && context.is_far_behind()
+        && !context.breaks(InjectedFault::LeadFromBehind)
 }

@@ -177,6 +177,12 @@ impl Leadership {
             || !self.parked.is_empty() && !self.prerequisites.is_empty()
     }
 
+    /// Whether a request has waited for the copies to be current for as long as it would wait for a late owner.
+    pub(crate) fn has_awaited_lease(&self, context: &StepContext<'_>) -> bool {
+        let wait_max = LATE_AFTER + context.extra_wait() * 2;
+        (self.awaits_lease).is_some_and(|(_, arrived)| context.now.mono.since(arrived) >= wait_max)
+    }
+
     /// Whether nothing has been applied for so long that requests should fail.
     pub(crate) fn is_stuck(&self, context: &StepContext<'_>, raft: &GroupRaft) -> bool {
         context.has_passed(

@@ -399,6 +399,38 @@ fn a_primary_must_not_fetch_a_backlog_faster_than_its_followers() {
     });
 }
 
+/// The primary misses 100 pushes, and needs about ten seconds to fetch them.
+#[test]
+fn a_primary_that_is_far_behind_must_hand_over() {
+    for profile in [quiet(), sharded()] {
+        let profiles = with(InjectedFault::LeadFromBehind, with_slow_fetches(profile));
+        notices(PROMPT, profiles, |world| {
+            let [primary, second] = if world.plan.profile.may_be_sharded {
+                world
+                    .warm_up_sharded()
+                    .map(|[first, second, ..]| [first, second])?
+            } else {
+                world.warm_up().map(|[first, second, _]| [first, second])?
+            };
+            let key = world.neighbour_key();
+            world.net.leak = rows_are_lost(primary);
+            for _ in 0..100 {
+                world.with_data(second, |data, now, effects| {
+                    let request = Push.request(key.clone());
+                    data.submit(now, request, Consistency::default(), || IGNORED, effects);
+                });
+            }
+            world.pass(700)?;
+            world.net.leak = None;
+            for _ in 0..100 {
+                world.expect_service(second, Incr, 1_000)?;
+                world.pass(200)?;
+            }
+            Ok(())
+        });
+    }
+}
+
 /// The merge takes twice as long as a command usually waits. Such commands once got `BUSY` and `NOTREADY`.
 #[test]
 fn the_commands_of_a_returning_node_must_wait_for_the_merge() {

@@ -76,6 +76,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::AwaitClosedLink
         | InjectedFault::ReportOnlyToAsker
         | InjectedFault::FetchWithoutReports
+        | InjectedFault::LeadFromBehind
         | InjectedFault::StampEachWrite
         | InjectedFault::SplitBundles
         | InjectedFault::StampByWallClock
