@@ -9,8 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use netdb_core::object::{CollectionKind, StreamId};
 use netdb_node::request::{
-    ConsumerWrite, RequestError, STREAM_STEP_MAX, Side, StreamEntry, StreamRead, StreamSpan,
-    StreamStep, StreamWait,
+    ConsumerWrite, RequestError, Side, StreamEntry, StreamRead, StreamSpan, StreamStep, StreamWait,
 };
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::Submitted;
@@ -109,7 +108,7 @@ fn read(context: &mut Context<'_>, args: &mut Args) -> CommandResult {
     let needs_one_state = reading.needs_one_state(context);
     let mut reader = StreamReader {
         together: needs_one_state.then(|| Driver::for_client(context)),
-        backlog_reader: (needs_one_state && reading.may_be_long())
+        backlog_reader: (needs_one_state && reading.streams.len() > 1 && reading.may_be_long())
             .then(|| StreamWorker::reading(context, Bytes::new())),
         reading,
         stream,
@@ -205,7 +204,7 @@ impl StreamReading {
     /// orders these reads.
     fn needs_one_state(&self, context: &Context<'_>) -> bool {
         let keys = self.streams.iter().map(|(key, _)| key);
-        let has_steps = self.member.is_none() && self.count > STREAM_STEP_MAX as u64;
+        let has_steps = self.member.is_none() && self.count > 1;
         (self.streams.len() > 1 || has_steps) && may_block(context) && context.share_primary(keys)
     }
 
@@ -405,6 +404,9 @@ struct StreamReader {
 
 impl StreamReader {
     async fn read(&mut self) -> Result<Answer, Failure> {
+        if let Some(answer) = self.read_in_one_step().await {
+            return answer;
+        }
         let (row, reading, stream) = (self.row().await, &mut self.reading, &mut self.stream);
         let Some((driver, row)) = self.together.as_mut().zip(row) else {
             return reading.read_each(stream).await.map(Answer::Value);
@@ -421,6 +423,25 @@ impl StreamReader {
             }
         }
         Ok(answer)
+    }
+
+    /// Reads a single stream from a copy, if one request finds all entries. Such a read needs no snapshot.
+    async fn read_in_one_step(&mut self) -> Option<Result<Answer, Failure>> {
+        let Self {
+            reading,
+            stream,
+            together,
+            ..
+        } = self;
+        if together.is_none() || reading.streams.len() > 1 || !stream.reads_copy() {
+            return None;
+        }
+        stream.refuse_steps(true);
+        let read = reading.attempt(stream).await;
+        stream.refuse_steps(false);
+        stream.worker().memory().clear();
+        let is_whole = !matches!(read, Err(RequestError::InSteps(_)));
+        is_whole.then(|| Ok(Answer::Value(read?)))
     }
 
     /// The command that makes the next attempt at one state of the streams. None if the attempt takes steps.

@@ -46,6 +46,8 @@ pub(super) struct StreamWorker {
     no_room: Option<Failure>,
     /// Makes the request for a read that any owner answers. None if the primary must answer the reads.
     on_copy: Option<fn(Box<StreamRead>) -> CollectionRead>,
+    /// Whether a request that needs a second step fails with [`RequestError::InSteps`].
+    refuses_steps: bool,
 }
 
 impl StreamWorker {
@@ -57,6 +59,7 @@ impl StreamWorker {
             key,
             no_room: None,
             on_copy: None,
+            refuses_steps: false,
         }
     }
 
@@ -93,6 +96,10 @@ impl StreamWorker {
     /// Sends the next reads to the primary. It calls a blocked reader before other copies have the entry.
     pub(super) fn read_on_primary(&mut self) {
         self.on_copy = None;
+    }
+
+    pub(super) fn refuse_steps(&mut self, refuses: bool) {
+        self.refuses_steps = refuses;
     }
 
     /// Whether any owner answers the reads, and not only the primary.
@@ -175,6 +182,9 @@ impl StreamWorker {
             let Some(step) = result.rest.clone().filter(|_| !self.is_full()) else {
                 return Ok(result);
             };
+            if self.refuses_steps {
+                return Err(RequestError::InSteps(result.entries.len()));
+            }
             tokio::task::yield_now().await;
             if writes && !self.worker.node().is_in_turn() {
                 await_disk(self.worker.node()).await;

@@ -110,14 +110,17 @@ fn a_reader_that_waits_for_the_last_entry_gets_only_that() {
     }
 }
 
-/// Each transaction replaces the last entry, so the stream always has the same length.
+/// Each write adds one entry and trims one, so the stream always has the same length. A read of so many entries
+/// takes two steps.
 #[test]
 fn a_long_read_of_one_stream_sees_one_state() {
-    const LENGTH: usize = 2000;
+    const LENGTH: usize = 3000;
     let cluster = settled_cluster(3, 3);
-    let mut writer = cluster.nodes[0].connect();
-    let adds = (1..=LENGTH).map(|id| format!("XADD s {id} field 1"));
-    call_lines(&mut writer, &Vec::from_iter(adds).join(","));
+    let (mut writer, add) = (
+        cluster.nodes[0].connect(),
+        format!("XADD s MAXLEN {LENGTH} * field 1"),
+    );
+    call_lines(&mut writer, &vec![&*add; LENGTH].join(","));
     let mut reader = RawClient::open(cluster.nodes[1].ports.client);
     std::thread::scope(|scope| {
         let reading = scope.spawn(move || {
@@ -126,9 +129,8 @@ fn a_long_read_of_one_stream_sees_one_state() {
                 assert_eq!(reply.matches("field").count(), LENGTH);
             }
         });
-        for last in (LENGTH..).take_while(|_| !reading.is_finished()) {
-            let lines = format!("MULTI,XDEL s {last},XADD s {} field 1,EXEC", last + 1);
-            call_lines(&mut writer, &lines);
+        while !reading.is_finished() {
+            call_lines(&mut writer, &add);
         }
     });
 }
