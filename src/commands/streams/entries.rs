@@ -66,6 +66,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY])
         .access(&[INSPECT])
         .summary("Returns the number of entries of a stream.")
+        .pipelined(|_| Pipelining::Coalesces)
         .run(xlen),
     BASE.command("xrange", READ)
         .lane(LaneBy::FirstArgument)

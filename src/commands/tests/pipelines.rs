@@ -130,35 +130,18 @@ async fn a_count_between_decisions_is_coalesced_and_one_behind_them_is_read_here
 }
 
 #[tokio::test]
-async fn reads_between_decisions_are_coalesced() {
-    let lines = "INCR n\nGET n\nINCR n\nMGET n k\nHINCRBY h f 1\nHGETALL h\nXADD s 1 f v\nXLEN s\n";
-    let replies = ":1\r\n$1\r\n1\r\n:2\r\n*2\r\n$1\r\n2\r\n$3\r\nold\r\n\
-                   :1\r\n*2\r\n$1\r\nf\r\n$1\r\n1\r\n$3\r\n1-0\r\n:1\r\n";
+async fn the_length_of_a_stream_between_decisions_is_coalesced() {
+    let lines = "XADD s 1 f v\nXLEN s\nXADD s 2 f v\nXLEN s\nXADD s 3 f v\n";
+    let replies = "$3\r\n1-0\r\n:1\r\n$3\r\n2-0\r\n:2\r\n$3\r\n3-0\r\n";
     expect_runs(lines, &[1, 1], replies).await;
-    let lines = "MSET a 1 b 2\nGET a\n".repeat(3);
-    expect_runs(&lines, &[1, 1], &"+OK\r\n$1\r\n1\r\n".repeat(3)).await;
 }
 
+/// The replies of coalesced calls are all in memory before the first is sent.
 #[tokio::test]
-async fn a_long_value_or_a_large_key_between_decisions_is_read_here() {
-    let (server, mut peer) = ordered().await;
-    let (items, half) = (" a".repeat(2_000), "v".repeat(35_000));
-    let lines = format!("RPUSH l{items}\nSET v {half}\nAPPEND v {half}\n");
-    expect_runs_of(
-        &server,
-        &mut peer,
-        &lines,
-        &[1],
-        ":2000\r\n+OK\r\n:70000\r\n",
-    )
-    .await;
-    let long = half.repeat(2);
-    let lines = "INCR n\nGET n\nINCR n\nGET v\nINCR n\nGET n\n";
-    let replies = format!(":1\r\n$1\r\n1\r\n:2\r\n$70000\r\n{long}\r\n:3\r\n$1\r\n3\r\n");
-    expect_runs_of(&server, &mut peer, lines, &[1, 1, 1], &replies).await;
-    let lines = "INCR n\nLPOS l b\nINCR n\nLPOS l b\nINCR n\n";
-    let replies = ":4\r\n$-1\r\n:5\r\n$-1\r\n:6\r\n";
-    expect_runs_of(&server, &mut peer, lines, &[1, 1, 1], replies).await;
+async fn a_read_of_a_value_is_not_coalesced_because_its_reply_may_be_long() {
+    let lines = "INCR n\nGET k\n".repeat(3);
+    let replies = String::from_iter((1..=3).map(|n| format!(":{n}\r\n$3\r\nold\r\n")));
+    expect_runs(&lines, &[1, 1, 1], &replies).await;
 }
 
 #[tokio::test]

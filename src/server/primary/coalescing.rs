@@ -124,8 +124,7 @@ impl CoalescedCalls {
         })
     }
 
-    /// Sends the first `count` calls as one program. The primary may answer only the first ones, and none if
-    /// the first is a long read.
+    /// Sends the first `count` calls as one program. The primary may run only the first ones.
     async fn run_together(&mut self, count: usize) {
         let ran = {
             let (context, calls) = (self.driver.context(), self.waiting.range(..count));

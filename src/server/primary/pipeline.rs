@@ -9,7 +9,7 @@
 //! short one becomes a decision too, and travels with them.
 //!
 //! A short call that cannot travel with the pending decisions is [coalesced](super::coalescing) instead. That
-//! is so for a read, and for every call behind one that may take further steps.
+//! is so for a read with a short reply, and for every call behind one that may take further steps.
 //!
 //! `MULTI`, the queued commands and `EXEC` do not wait either. A transaction is one such request if
 //! nothing of it is left to this node (`transaction::remote`); otherwise later commands wait for it.
@@ -54,10 +54,6 @@ const FOLLOWED_BYTES_MAX: usize = 256 * 1024;
 /// deletes the elements in one step, as it does if the expiry time has passed.
 const DELETED_ELEMENTS_MAX: u64 = 8_192;
 
-/// Most elements of a key whose read is coalesced, unless the read takes the same time for any key. All other
-/// decisions wait while the primary reads.
-const READ_ELEMENTS_MAX: u64 = 1_024;
-
 /// A call that need not wait for earlier decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PipelinedCall {
@@ -83,8 +79,7 @@ impl PipelinedCall {
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
         let waits = match pipelining {
-            Pipelining::Waits | Pipelining::WaitsForAll => true,
-            Pipelining::Coalesces | Pipelining::Reads => true,
+            Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Coalesces => true,
             Pipelining::Plain(PlainWrite::Other) => pending.is_none(),
             Pipelining::Plain(PlainWrite::Push) => {
                 pending.is_none() && !context.node.requests().is_sharded()
@@ -150,17 +145,13 @@ impl PipelinedCall {
         }
         let (requests, keys) = (context.node.requests(), stored_keys(context, row, args));
         let is_program = row.is_program_in(context, args);
-        let all_hold = |is_small: fn(KeyContents) -> bool| {
-            let contents = |key| context.contents(partition_of(context, Some(key)), key);
-            keys.iter().all(|key| contents(key).is_some_and(is_small))
-        };
         // A turn deletes elements one by one, where a plain write deletes a range.
-        let may_delete = row.is(CommandFlags::WRITE) && matches!(row.group, "generic" | "string");
-        let deletes_few = || !may_delete || all_hold(|key| key.elements <= DELETED_ELEMENTS_MAX);
-        let reads_few = || {
-            row.is(CommandFlags::FAST)
-                || all_hold(|key| !key.has_value && key.elements <= READ_ELEMENTS_MAX)
+        let is_small = |key: &Bytes| {
+            let contents = context.contents(partition_of(context, Some(key)), key);
+            contents.is_some_and(|key| key.elements <= DELETED_ELEMENTS_MAX)
         };
+        let may_delete = row.is(CommandFlags::WRITE) && matches!(row.group, "generic" | "string");
+        let deletes_few = || !may_delete || keys.iter().all(is_small);
         let mut pipelining = row.pipelining_of(args, is_program);
         let is_fit = match pipelining {
             Pipelining::Last | Pipelining::Short => true,
@@ -170,10 +161,9 @@ impl PipelinedCall {
             Pipelining::Plain(PlainWrite::Comparing) => true,
             Pipelining::Plain(write) => pending.has_room_for(write) && deletes_few(),
             Pipelining::Coalesces => pending.has_room_for(PlainWrite::Other) && deletes_few(),
-            Pipelining::Reads => pending.has_room_for(PlainWrite::Other) && reads_few(),
             Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Pops => false,
         };
-        // The reply to a coalesced write is short, and must not count among the long ones.
+        // The reply to a coalesced call is short, and must not count among the long ones.
         if pipelining == Pipelining::Long {
             pipelining = Pipelining::Short;
         }
@@ -422,16 +412,11 @@ impl DecisionPipeline {
     pub(crate) fn add(&mut self, call: PipelinedCall) {
         let is_plain = matches!(
             call.pipelining,
-            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other)
-                | Pipelining::Coalesces
-                | Pipelining::Reads
+            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other) | Pipelining::Coalesces
         );
         self.plain_in_a_row = if is_plain { self.plain_in_a_row + 1 } else { 0 };
         self.bytes = self.bytes.saturating_add(call.bytes);
-        self.long_count += usize::from(matches!(
-            call.pipelining,
-            Pipelining::Long | Pipelining::Reads
-        ));
+        self.long_count += usize::from(call.pipelining == Pipelining::Long);
         let fitting = PENDING_REPLY_BYTES_MAX / self.expected_bytes.max(1);
         let has_room = self.long_count < fitting.clamp(1, LONG_PENDING_MAX);
         self.last = has_room.then_some(call);

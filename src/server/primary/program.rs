@@ -65,8 +65,8 @@ pub(crate) struct TurnProgram {
     /// Whether the program is a script or transaction, which cannot run in steps if its keys have
     /// different primaries.
     pub(crate) needs_together: bool,
-    /// Whether the last commands may be left undone, if the turn or its answer gets
-    /// [long](netdb_node::Draft::is_long). The answer then has no replies for them.
+    /// Whether a [long](netdb_node::Draft::is_long) turn may leave the last commands undone. The answer
+    /// then has replies only for the commands that have run.
     pub(crate) may_end_early: bool,
     pub(crate) traced: TraceOptions,
     /// Stored keys, with the fingerprints that they must still have.

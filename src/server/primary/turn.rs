@@ -12,14 +12,14 @@ use netdb_node::request::{Reply, Request, RequestError};
 use netdb_resp::{Protocol, Value};
 use netdb_runtime::{Handle, LONG_VALUE_BYTES, aside};
 
-use super::program::{SHORT_ANSWER_BYTES, TurnAnswer, TurnProgram, TurnWork, unreadable};
+use super::program::{TurnAnswer, TurnProgram, TurnWork, unreadable};
 use crate::access::apply_reported;
 use crate::access::turn_refusals::TurnRefusals;
 use crate::answer::encode_result;
 use crate::driver::Driver;
 use crate::failure::Code;
 use crate::pubsub::script_trace::{ScriptTrace, ScriptTracer};
-use crate::spec::{CommandFlags, Session, await_disk};
+use crate::spec::{Session, await_disk};
 use crate::state::{ClientRecord, ServerState};
 
 /// A program with more commands and watched keys than this keeps its thread for milliseconds, so
@@ -125,8 +125,6 @@ async fn answer(
     let (mut replies, mut bytes) = (Vec::with_capacity(program.commands.len()), 0);
     let mut account = shared.client_memory.account();
     for command in program.commands {
-        let may_be_left = program.may_end_early
-            && (shared.table.row_of(&command)).is_some_and(|row| row.is(CommandFlags::READONLY));
         let reply = match driver.call(command).await {
             Err(failure) if failure.code() == Code::Killed => {
                 turn.discard();
@@ -137,9 +135,6 @@ async fn answer(
         if let Some(failure) = turn.with_draft(|draft| draft.failure().cloned()).flatten() {
             return Err(failure);
         }
-        if may_be_left && reply.len() > SHORT_ANSWER_BYTES {
-            break;
-        }
         bytes += reply.len();
         account.answered(bytes);
         if bytes > limits.message_bytes {
@@ -147,8 +142,7 @@ async fn answer(
         }
         replies.push(reply);
         traces.extend(tracer.as_ref().map(|tracer| tracer.take(node)));
-        let is_long = || turn.with_draft(|draft| draft.is_long()) == Some(true);
-        if program.may_end_early && (bytes > SHORT_ANSWER_BYTES || is_long()) {
+        if program.may_end_early && turn.with_draft(|draft| draft.is_long()) == Some(true) {
             break;
         }
     }

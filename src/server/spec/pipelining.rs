@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{Args, CommandFlags, Context, Keys, Spec};
+use super::{Args, CommandFlags, Context, Spec};
 use crate::primary::program::stored_keys;
 
 /// Whether a call may begin while earlier decisions of its connection are pending, and whether the
@@ -21,9 +21,6 @@ pub enum Pipelining {
     /// As [`Waits`](Self::Waits), for a call whose reply is about as long as a number. Behind pending
     /// decisions a short call is coalesced with its neighbours.
     Coalesces,
-    /// As [`Coalesces`](Self::Coalesces), for a read whose reply may be of any length. Every read of keys is
-    /// such a call, unless its row says otherwise.
-    Reads,
     /// The call does not wait, but more requests may follow its first one, so later calls wait for
     /// it. The reply is about as long as a number.
     Last,
@@ -99,21 +96,9 @@ impl Spec {
         self.group != "scripting" && !self.is(CommandFlags::NEVER_IN_STEPS)
     }
 
-    /// Whether a call only reads the keys that it names, and gives the same reply on the primary.
-    fn only_reads_keys(&self) -> bool {
-        self.is(CommandFlags::READONLY)
-            && !self.is(CommandFlags::BLOCKING | CommandFlags::DIVIDES | CommandFlags::SORTS)
-            && self.keys != Keys::NONE
-            && self.atomic.is_none()
-    }
-
     /// How a call takes part in a pipeline, given whether it [is a program](Self::is_program).
     pub(crate) fn pipelining_of(&self, args: &Args, is_program: bool) -> Pipelining {
-        let said = match self.pipelining {
-            Some(of) => of(args),
-            None if self.only_reads_keys() => Pipelining::Reads,
-            None => Pipelining::Waits,
-        };
+        let said = self.pipelining.map_or(Pipelining::Waits, |of| of(args));
         if self.blocks.is_some() {
             Pipelining::Waits
         } else if !is_program {
