@@ -89,7 +89,7 @@ pub(crate) struct WriteQueue {
 struct QueueState {
     /// The number of the last batch.
     number: u64,
-    /// The bytes of all batches of this opening.
+    /// The bytes of all batches of this opening, also of those in the queue.
     written_bytes: u64,
     /// About how many bytes a replay would take: of the youngest journal, and of the one before it
     /// until the tables have that.
@@ -224,6 +224,7 @@ impl WriteQueue {
         self.look_failed()?;
         let number = state.number + 1;
         let batch = batch.numbered(view, number)?;
+        state.written_bytes += batch.bytes;
         if state.queue.is_empty() && self.takes(&state, number) && !self.prefers_queue() {
             self.append(&batch, is_staged)?;
             batch.show(view);
@@ -283,7 +284,6 @@ impl WriteQueue {
 
     fn note_journaled(self: &Arc<Self>, state: &mut QueueState, batch: &Numbered) {
         state.journaled_bytes += batch.bytes;
-        state.written_bytes += batch.bytes;
         if self.is_near_limit(state) {
             self.is_journal_long.store(true, Ordering::Release);
         }

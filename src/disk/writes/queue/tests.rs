@@ -319,6 +319,20 @@ fn what_is_in_the_queue_can_be_read() {
 
 /// A disk that makes no progress is reported, and no writer waits for ever. After a failure,
 /// batches that had not reached the database count as lost.
+/// The end of a burst once counted towards the next check for garbage, which then freed nothing.
+#[test]
+fn a_batch_counts_as_written_while_it_is_in_the_queue() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path()).unwrap();
+    let queue = &engine.queue;
+    let at_commit = queue.while_held_back(|| {
+        put(&engine, b"key", 1).unwrap();
+        queue.written_bytes()
+    });
+    queue.written_until(queue.number()).unwrap();
+    assert_eq!(queue.written_bytes(), at_commit);
+}
+
 #[test]
 fn a_full_queue_holds_nobody_for_ever() {
     let dir = tempfile::tempdir().unwrap();
