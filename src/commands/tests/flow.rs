@@ -236,6 +236,20 @@ async fn stopping_ends_connections_and_the_server() {
     assert!(TcpStream::connect(server.addr).await.is_err());
 }
 
+/// A null reply would tell the worker that its queue was empty.
+#[tokio::test]
+async fn a_pop_with_a_short_timeout_outwaits_a_slow_primary() {
+    let server = Server::with_defaults().await;
+    let mut peer = server.connect().await;
+    peer.call("RPUSH far job").await;
+    peer.send(&request(&["BLPOP", "far", "0.01"])).await;
+    server.late.wait_for(1).await;
+    let early = tokio::time::timeout(Duration::from_millis(3_500), peer.receive()).await;
+    assert!(early.is_err(), "{early:?}");
+    server.late.answer_now();
+    assert_eq!(peer.receive().await, Some(bulks(&["far", "job"])));
+}
+
 #[tokio::test]
 async fn nothing_overtakes_work_that_goes_on() {
     let server = Server::with_defaults().await;

@@ -3,7 +3,9 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use netdb_core::placement::PartitionId;
-use netdb_node::request::{CollectionRead, CollectionWrite, Reply, Request, RequestError};
+use netdb_node::request::{
+    CollectionRead, CollectionWrite, QueueStep, Reply, Request, RequestError,
+};
 use netdb_runtime::{RequestBatch, StandIn, Submitted};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
@@ -11,7 +13,7 @@ use tokio::sync::{oneshot, watch};
 use super::*;
 
 /// Writes to keys that begin with `late` take effect at once, but their replies wait for the test,
-/// and so do those to `WATCH` and `RENAME` of keys that begin with `far`. Changes of keys that begin
+/// and so do those to `WATCH`, `RENAME` and blocking pops of keys that begin with `far`. Changes of keys that begin
 /// with `decided` take effect with their reply. The key `slow` blocks a thread while it is read or
 /// changed. Whenever the key `racing` is changed, another client changes the key `raced`. All
 /// these keys but `slow` lie apart, so commands and transactions with them run in steps. So do
@@ -155,6 +157,7 @@ impl StandIn for Late {
         let is_late = match request {
             Request::Put { .. } | Request::Delete { .. } => key.starts_with(b"late"),
             Request::Inspect { .. } | Request::Fingerprint { .. } => key.starts_with(b"far"),
+            Request::WaitQueue { step, .. } => *step == QueueStep::Look && key.starts_with(b"far"),
             // The last partition: all others have been emptied then.
             Request::Empty { partition, .. } => {
                 *partition == PartitionId(15) && self.is_flush_late.swap(false, Ordering::Relaxed)

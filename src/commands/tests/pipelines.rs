@@ -247,9 +247,3 @@ async fn a_decision_without_a_reply_is_waited_for() {
     let lines = "CLIENT REPLY SKIP\nHSETNX h f v\nHLEN h\n";
     expect_runs(lines, &[1], ":1\r\n").await;
 }
-
-#[tokio::test]
-async fn a_blocked_pop_ends_at_its_timeout_although_the_primary_is_silent() {
-    let (_server, mut peer) = ordered().await;
-    peer.expect("BLPOP q 0.01\nLLEN q\n", "*-1\r\n:3\r\n").await;
-}

@@ -10,6 +10,7 @@ use netdb_core::placement::PartitionId;
 use netdb_node::request::StreamWait;
 use netdb_resp::Value;
 use netdb_runtime::{Handle, InQueue, Stopwatch};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::access::permit;
@@ -28,9 +29,12 @@ const AWAITED_KEYS_MAX: usize = 16_384;
 /// The pause after an attempt for which there was no primary: about the time that a new one needs.
 const ATTEMPT_AGAIN: Duration = Duration::from_millis(50);
 
-/// The least time that the primary has to say whether a key has an element, however short the
-/// client's timeout is. A null reply means that the keys were empty, so this outlasts a failover.
+/// How long a key must lack a primary before a client gets null although the key may have an element. A null
+/// reply means that the keys were empty, so this outlasts a failover.
 const LOOK_WAIT_MIN: Duration = Duration::from_secs(3);
+
+/// How long after its timeout a client still waits for a primary that is only slow, as on a starved machine.
+const SLOW_PRIMARY_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The least time for the primary on a node that hears no majority, and so expects no failover.
 const ISOLATED_LOOK_WAIT_MIN: Duration = Duration::from_secs(1);
@@ -92,7 +96,7 @@ pub fn check_awaited(keys: usize) -> Result<(), Failure> {
 /// the rights for `args`.
 ///
 /// While there is no primary, an attempt that cannot be given up outlasts the deadline. So does a client whose
-/// keys have not been found empty, for a few seconds.
+/// keys have not been found empty, for a few seconds, or for longer if its primary is only slow.
 pub fn block<A: Attempt>(
     context: &Context<'_>,
     args: &Args,
@@ -112,7 +116,7 @@ pub fn block<A: Attempt>(
     let work = async move {
         let gone = client.gone();
         let mut unblocked = A::IS_ORDERED.then(|| client.unblocker().block());
-        let mut deadline = WaitDeadline::new(driver.node(), deadline);
+        let mut deadline = WaitDeadline::new(driver.node(), &partitions, deadline);
         let mut called = first_look(queues.as_mut(), &deadline).await?;
         let mut blocked: Option<BlockedClient> = None;
         loop {
@@ -167,20 +171,23 @@ pub fn block<A: Attempt>(
 }
 
 /// When a blocked client gets a null reply.
-struct WaitDeadline {
+struct WaitDeadline<'a> {
     node: Handle,
+    /// The partitions of the client's keys.
+    partitions: &'a [PartitionId],
     /// The end of the client's timeout, which holds only when its keys are known to have been empty.
     timeout_at: Option<Instant>,
-    /// Runs until the keys have been found empty.
-    looking: Option<Stopwatch>,
+    /// Runs until the keys have been found empty, and starts again whenever they all have a primary.
+    looking: Option<Mutex<Stopwatch>>,
 }
 
-impl WaitDeadline {
-    fn new(node: &Handle, timeout_at: Option<Instant>) -> Self {
+impl<'a> WaitDeadline<'a> {
+    fn new(node: &Handle, partitions: &'a [PartitionId], timeout_at: Option<Instant>) -> Self {
         Self {
             node: node.clone(),
+            partitions,
             timeout_at,
-            looking: Some(node.stopwatch()),
+            looking: Some(Mutex::new(node.stopwatch())),
         }
     }
 
@@ -196,10 +203,19 @@ impl WaitDeadline {
         let wait_min = if self.node.operator().is_isolated() {
             ISOLATED_LOOK_WAIT_MIN
         } else {
+            if !self.lacks_primary(self.partitions) && timeout_at.elapsed() < SLOW_PRIMARY_WAIT_MAX
+            {
+                *looking.lock() = self.node.stopwatch();
+            }
             LOOK_WAIT_MIN
         };
-        let left = wait_min.saturating_sub(looking.elapsed());
+        let left = wait_min.saturating_sub(looking.lock().elapsed());
         !left.is_zero() && timeout_at < Instant::now() + left
+    }
+
+    fn lacks_primary(&self, partitions: &[PartitionId]) -> bool {
+        let requests = self.node.requests();
+        partitions.iter().any(|id| requests.lacks_primary_of(*id))
     }
 
     async fn timed_out(&self) {
@@ -230,10 +246,9 @@ impl WaitDeadline {
     /// only slow must be allowed to finish, or a client with a short timeout would never get a long
     /// reply.
     async fn passed_without_primary(&self, partitions: &[PartitionId]) {
-        let lacks_primary = |id: &PartitionId| self.node.requests().lacks_primary_of(*id);
         self.passed().await;
         // A stall of this process makes the client await its look again.
-        while self.awaits_look() || !partitions.iter().any(lacks_primary) {
+        while self.awaits_look() || !self.lacks_primary(partitions) {
             sleep(ATTEMPT_AGAIN).await;
         }
     }
@@ -242,7 +257,7 @@ impl WaitDeadline {
 /// The key to try first, if any. A client without `queues` tries at once.
 async fn first_look(
     queues: Option<&mut InQueue>,
-    deadline: &WaitDeadline,
+    deadline: &WaitDeadline<'_>,
 ) -> Result<Option<usize>, Failure> {
     let Some(queues) = queues else {
         return Ok(Some(0));

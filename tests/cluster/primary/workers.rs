@@ -170,6 +170,18 @@ fn a_short_timeout_does_not_hide_the_items_while_the_primary_is_replaced() {
 }
 
 #[test]
+fn a_blocked_pop_ends_if_its_primary_is_silent_and_no_other_can_be_elected() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let node = &cluster.nodes[2];
+    assert_eq!(call(node, "RPUSH list a"), Value::Integer(1));
+    for other in &cluster.nodes[..2] {
+        other.signal("STOP");
+    }
+    let mut client = Sent::to(node, "BLPOP list 0.01\r\nLLEN list");
+    assert_eq!(client.lines(2), "*-1 :1");
+}
+
+#[test]
 fn a_short_timeout_does_not_hide_an_item_from_a_client_whose_node_stalls() {
     /// Longer than a client waits for a primary.
     const STALL: Duration = Duration::from_millis(3_500);
