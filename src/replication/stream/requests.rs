@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::lengths::total_len;
 use crate::ordered::Side;
 
-/// The most entries that one write names or delivers. Each entry changes up to four rows, so a step
+/// The most entries that one write names. Each entry changes up to four rows, so a step
 /// blocks its shard about as long as a step on other collections.
 pub const STREAM_STEP_MAX: usize = 128;
 

@@ -93,6 +93,34 @@ fn a_read_of_several_streams_sees_a_transaction_whole() {
     });
 }
 
+/// If the calls took steps, each would get some entries from between those of another.
+#[test]
+fn consumers_that_read_at_once_get_whole_batches() {
+    const BATCH: usize = 1000;
+    let cluster = settled_cluster(3, 3);
+    ask(&cluster.nodes[0], "XGROUP CREATE s g 0 MKSTREAM");
+    let adds = (0..3 * BATCH).map(|n| format!("XADD s * batch-{} 1", n / BATCH));
+    call_lines(
+        &mut cluster.nodes[0].connect(),
+        &Vec::from_iter(adds).join(","),
+    );
+    let mut clients = Vec::from_iter(
+        cluster
+            .nodes
+            .iter()
+            .map(|node| RawClient::open(node.ports.client)),
+    );
+    for (n, client) in clients.iter_mut().enumerate() {
+        client.send(&format!(
+            "XREADGROUP GROUP g c{n} COUNT {BATCH} STREAMS s >"
+        ));
+    }
+    for reply in clients.iter_mut().map(RawClient::reply) {
+        let counts = [0, 1, 2].map(|n| reply.matches(&format!("batch-{n}")).count());
+        assert!(counts.contains(&BATCH), "{counts:?}");
+    }
+}
+
 #[test]
 fn a_reader_that_waits_for_the_last_entry_gets_only_that() {
     let cluster = Cluster::start(1);
@@ -111,7 +139,7 @@ fn a_reader_that_waits_for_the_last_entry_gets_only_that() {
 }
 
 /// Each write adds one entry and trims one, so the stream always has the same length. A read of so many entries
-/// takes two steps.
+/// takes several steps.
 #[test]
 fn a_long_read_of_one_stream_sees_one_state() {
     const LENGTH: usize = 3000;

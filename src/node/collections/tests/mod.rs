@@ -93,6 +93,13 @@ impl Holder {
     }
 
     fn alter(&mut self, alter: CollectionWrite) -> Result<Reply, RequestError> {
+        let rows_max = match &alter {
+            // The entries of one batch, and the records of their group and consumer.
+            CollectionWrite::Stream(write) if streams::hands_out(write) => {
+                netdb_replication::NAMED_MAX + 2
+            }
+            _ => ELEMENTS_MAX + 1,
+        };
         let (writes, reply) = altered(
             &self.partition,
             &KEY,
@@ -101,7 +108,7 @@ impl Holder {
             self.wall_ms,
             self.may_cut,
         )?;
-        assert!(writes.len() <= ELEMENTS_MAX + 1);
+        assert!(writes.len() <= rows_max);
         self.commit(writes);
         Ok(reply)
     }

@@ -170,6 +170,35 @@ fn a_late_entry_is_found_behind_more_entries_than_one_search_reads() {
     assert_eq!(a.first_entries(9), [3]);
 }
 
+/// Whether a write gives a batch of entries to a consumer.
+pub(super) fn hands_out(write: &StreamWrite) -> bool {
+    use ConsumerWrite::{Deliver, Repeat, Search};
+    matches!(
+        write,
+        StreamWrite::Group(
+            _,
+            GroupWrite::Consumer(_, Deliver { .. } | Repeat(_) | Search { .. })
+        )
+    )
+}
+
+#[test]
+fn one_step_hands_out_a_bounded_batch_and_a_smaller_one_to_a_long_name() {
+    let [mut stream, _] = sides();
+    for _ in 0..3_000 {
+        stream.enter(1, 0);
+    }
+    for (name_bytes, batch) in [(16 * 1024, 128), (1, 2_500)] {
+        let deliver = ConsumerWrite::Deliver {
+            count: u64::MAX,
+            needs_ack: true,
+        };
+        let write = GroupWrite::Consumer("c".repeat(name_bytes).into(), deliver);
+        let result = stream.step(StreamStep::Write(StreamWrite::Group("g".into(), write)));
+        assert_eq!((result.entries.len(), result.rest.is_some()), (batch, true));
+    }
+}
+
 #[test]
 fn entries_of_forgotten_writers_are_not_delivered_again() {
     let [mut primary, mut behind] = sides();

@@ -12,7 +12,8 @@ use crate::collections::streams::records::{
     ConsumerRecord, GroupRecord, PendingRecord, StreamRecord,
 };
 use netdb_replication::{
-    ClaimTerms, ConsumerWrite, RequestError, STREAM_STEP_MAX, StreamEntry, StreamSpan,
+    ClaimTerms, ConsumerWrite, KEYS_BYTES_MAX, NAMED_MAX, RequestError, STREAM_STEP_MAX,
+    StreamEntry, StreamSpan,
 };
 
 /// A consumer that finds nothing is noted as seen only so often: polling must not be a write each
@@ -22,6 +23,10 @@ const SEEN_EVERY_MS: u64 = 100;
 /// A pending entry of another primary may arrive before its entry. If the head does not say that the
 /// entry was removed, it counts as gone after this time.
 const ARRIVAL_MS_MAX: u64 = 60_000;
+
+/// The most entries that one step hands to a consumer. Other clients write between two steps, so this covers
+/// the usual sizes of batches. Each entry changes up to four rows.
+const HANDED_OUT_MAX: usize = NAMED_MAX / 4;
 
 /// The consumer of one change, and its group.
 struct ServedConsumer<'a> {
@@ -91,6 +96,14 @@ impl StreamChange<'_> {
         Ok(rest)
     }
 
+    /// How many of `count` entries this step hands out. Each pending entry repeats the names of its key, group
+    /// and consumer, so long names make the step smaller.
+    fn step_size(&self, to: &ServedConsumer<'_>, count: u64) -> usize {
+        let name_bytes = self.key.len() + to.group.len() + to.name.len();
+        let most = (KEYS_BYTES_MAX / name_bytes.max(1)).clamp(STREAM_STEP_MAX, HANDED_OUT_MAX);
+        count.min(most as u64) as usize
+    }
+
     /// Hands out late entries, or if there are none, those after the group's last id.
     fn deliver(
         &mut self,
@@ -98,7 +111,7 @@ impl StreamChange<'_> {
         mut count: u64,
         needs_ack: bool,
     ) -> ConsumerRest {
-        let (view, most) = (self.view, count.min(STREAM_STEP_MAX as u64) as usize);
+        let (view, most) = (self.view, self.step_size(to, count));
         let head = view.head()?;
         let late = view.late(&head, &mut to.progress)?;
         if late.is_unfinished || !late.found.is_empty() {
@@ -165,7 +178,7 @@ impl StreamChange<'_> {
         let rest = view.walk(
             &names::held_by(to.group, to.name),
             span,
-            STREAM_STEP_MAX,
+            self.step_size(to, span.count),
             |id, held| {
                 let entries = view.twins(ENTRIES, id)?;
                 if entries.is_empty() {
@@ -255,7 +268,7 @@ impl StreamChange<'_> {
         mut attempts: u64,
         terms: ClaimTerms,
     ) -> ConsumerRest {
-        let (view, most) = (self.view, attempts.min(STREAM_STEP_MAX as u64) as usize);
+        let (view, most) = (self.view, self.step_size(to, attempts));
         let rest = view.walk(&names::pending_of(to.group), span, most, |id, _| {
             attempts -= 1;
             self.claim(to, id, terms)
