@@ -11,10 +11,13 @@ use netdb_node::request::{CollectionWrite, Reply, Request, RequestError};
 use netdb_runtime::{Handle, Pace};
 use serde::{Deserialize, Serialize};
 
-use super::program::{SHORT_ANSWER_BYTES, TurnWork, answer_in, may_work_in_steps, unreadable};
+use super::program::{TurnWork, answer_in, may_work_in_steps, unreadable};
 use crate::failure::Failure;
 use crate::outcome::succeeded;
 use crate::spec::Worker;
+
+/// The most bytes of elements that the turn takes, because its answer is logged whole on every voter.
+const SHORT_ANSWER_BYTES: usize = 64 * 1024;
 
 /// The keys of a pop, and what it takes from the first that has elements.
 #[derive(Debug, Serialize, Deserialize)]

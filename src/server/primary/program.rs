@@ -22,10 +22,6 @@ use crate::pubsub::tracked::{ClientCache, Tracked};
 use crate::spec::{Args, Context, Spec};
 use crate::state::{ClientRecord, ServerState};
 
-/// The answer of a turn is logged whole on every voter. So a turn avoids a longer answer if its client has
-/// another way to get the data.
-pub(super) const SHORT_ANSWER_BYTES: usize = 64 * 1024;
-
 /// What a turn runs. `C` is a [`TurnProgram`], which is borrowed for the encoding.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum TurnWork<C = TurnProgram> {
