@@ -68,7 +68,8 @@ pub(super) const COMMANDS: &[Spec] = &[
         .run(read),
 ];
 
-/// One attempt at one state of the streams. No client can name these commands.
+/// Commands that read all streams of an `XREAD` or `XREADGROUP` at one moment, without blocking. No client can
+/// name these commands.
 const ON_PRIMARY: Spec = BASE
     .keys(Keys::streams_from(1))
     .atomic()

@@ -400,7 +400,8 @@ impl DecisionPipeline {
             .then(|| row.is_program_in(context, args))
             .and_then(|is_program| PipelinedCall::of(context, row, args, is_program, Some(self)))
             .filter(follows);
-        // A transaction would lose its right to run in steps, for a call that does not even travel with it.
+        // Nothing is coalesced behind a transaction: if the primary cannot run a transaction as one, the
+        // transaction runs in steps, but only if no later command has begun.
         if call.is_none() && last.name != "exec" {
             call = PipelinedCall::coalesced(context, row, args, self).filter(shares_group);
         }
