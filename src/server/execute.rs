@@ -184,7 +184,7 @@ pub(super) fn answer(
     replies: &mut Replies,
 ) {
     match result {
-        Ok(Outcome::Later(work, Wait::Steps | Wait::Long)) if !is_answered => {
+        Ok(Outcome::Later(work, Wait::Writes | Wait::Steps | Wait::Long)) if !is_answered => {
             replies.push_unanswered(work);
         }
         Ok(outcome @ Outcome::Node(Submitted::Deferred(_))) if !is_answered => {

@@ -40,6 +40,8 @@ pub enum Wait {
     /// The work waits for replies to requests whose effect later commands already see. Later
     /// commands go on.
     Replies,
+    /// Like `Replies`, but the work begins only when the earlier writes of its connection are acknowledged.
+    Writes,
     /// The work takes further steps. No later command begins before its end, unless both are
     /// [pipelined](crate::spec::Pipelining).
     Steps,

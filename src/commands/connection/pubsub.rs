@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use netdb_core::object::VALUE_BYTES_MAX;
-use netdb_node::request::RequestError;
 use netdb_resp::Value;
 use netdb_server::access::check_subscribed;
 use netdb_server::pubsub::mailbox::SHARD_MARK;
@@ -180,10 +179,6 @@ fn unsubscribe(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKin
 }
 
 fn publish(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -> CommandResult {
-    // A stopping node refuses writes, and the message may tell of an earlier write of its pipeline.
-    if context.node.lifecycle().is_stopping() && !context.node.is_in_turn() {
-        return Err(RequestError::ShuttingDown.into());
-    }
     let (channel, payload) = (args.take(1), args.take(2));
     let bytes = channel.len().saturating_add(payload.len());
     let as_value = bytes.saturating_sub(CHANNEL_ROOM);
@@ -208,7 +203,7 @@ fn publish(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -
         }
         _ => channel,
     };
-    Ok(publishing::publish(context, channel, &payload))
+    Ok(publishing::publish(context, channel, payload))
 }
 
 fn channels(context: &mut Context<'_>, args: &mut Args, kind: SubscriptionKind) -> CommandResult {

@@ -679,6 +679,31 @@ async fn a_subscriber_cannot_run_a_subcommand_that_is_called_reset() {
     assert_eq!(peer.call("RESET").await, Value::simple("RESET"));
 }
 
+#[tokio::test]
+async fn a_message_waits_for_the_write_before_it_while_its_pipeline_goes_on() {
+    let server = Server::with_defaults().await;
+    let (mut peer, mut listener) = (server.connect().await, server.connect().await);
+    listener
+        .brings("SUBSCRIBE a", "*3|$9|subscribe|$1|a|:1|")
+        .await;
+    let pairs = "SET late 1\r\nPUBLISH a 1\r\nSET late 2\r\nPUBLISH a 2\r\n";
+    let unanswered = "CLIENT REPLY SKIP\r\nPUBLISH a 3\r\n";
+    let script = "EVAL \"return redis.call('PUBLISH', 'a', 4)\" 0\r\n";
+    for (last, message) in [(unanswered, "3"), (script, "4")] {
+        peer.send([pairs, last].concat().as_bytes()).await;
+        server.late.wait_for(2).await;
+        listener.brings("PING", "*2|$4|pong|$0||").await;
+        server.late.answer_all(2).await;
+        for message in ["1", "2", message] {
+            assert_eq!(
+                listener.receive().await,
+                Some(bulks(&["message", "a", message]))
+            );
+        }
+        peer.next_is("+OK|:1|+OK|:1|").await;
+    }
+}
+
 /// The subscribers would look for the refused write in vain.
 #[tokio::test]
 async fn a_stopping_node_publishes_no_message_that_follows_a_refused_write() {

@@ -174,6 +174,9 @@ impl<'a> RequestBatch<'a> {
         if let Some(stand_in) = self.requests.scope.stand_in.clone()
             && let Some(submitted) = stand_in.submit(self, &request)
         {
+            if let Some(session) = session.filter(|_| request.is_plain_write()) {
+                session.note_pending_write();
+            }
             return submitted;
         }
         let (path, turn) = (self.requests.path, self.requests.scope.turn());

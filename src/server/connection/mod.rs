@@ -59,6 +59,7 @@ use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Meter};
 use crate::primary::pipeline::may_overtake;
 use crate::pubsub::mailbox::Mail;
+use crate::pubsub::publishing::{may_be_postponed, may_follow_postponed};
 use crate::spec::{CommandFlags, Context, Session, await_disk};
 use crate::state::{Registration, ServerState};
 use crate::transaction::exec;
@@ -809,7 +810,8 @@ fn wait_before(
         Some(Rest::AtGate(dependence))
     } else if waits_to_send(context, decoded) {
         Some(Rest::Sends)
-    } else if matches!(decoded, Decoded::Command(words) if may_overtake(context, words))
+    } else if matches!(decoded, Decoded::Command(words) if may_overtake(context, words)
+        || replies.has_postponed() && !may_follow_postponed(context, words))
         || !replies.take_room(context)
     {
         Some(Rest::MayHaveMore)
@@ -843,7 +845,11 @@ fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
     let transaction = &context.session.transaction;
     match context.table.row_of(command) {
         Some(row) if row.name == "exec" => waits(transaction.waiting()),
-        _ => !transaction.is_queueing() && waits(std::slice::from_ref(command)),
+        _ if transaction.is_queueing() => false,
+        _ => {
+            waits(std::slice::from_ref(command))
+                && (is_crowded || !may_be_postponed(context, command))
+        }
     }
 }
 

@@ -6,10 +6,14 @@
 //! replies of a transaction are those of its commands, behind the header of an array.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
+use std::mem::{replace, take};
 use std::pin::pin;
+use std::task::Poll;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
+use netdb_node::request::Reply;
 use netdb_resp::{Protocol, Value, encode, encode_array_header, encode_error, encode_simple};
 use netdb_runtime::Submitted;
 use tokio::sync::OwnedSemaphorePermit;
@@ -36,6 +40,8 @@ pub struct Replies {
     places: Vec<OwnedSemaphorePermit>,
     /// Whether work is held that later commands must not overtake.
     is_blocked: bool,
+    /// How many of the first held replies reach up to the last work that [waits for writes](Wait::Writes).
+    postponed_until: usize,
     /// The pending decisions, if the blocking work consists only of decisions.
     pipeline: DecisionPipeline,
     /// Whether replies are elements of an array.
@@ -81,6 +87,7 @@ impl Replies {
             held_bytes: 0,
             places: Vec::new(),
             is_blocked: false,
+            postponed_until: 0,
             pipeline: DecisionPipeline::default(),
             room: 0,
             in_array: false,
@@ -134,8 +141,11 @@ impl Replies {
                 self.hold(QueuedReply::Node(pending), protocol);
             }
             Outcome::Later(work, wait) => {
-                self.is_blocked |= wait != Wait::Replies;
+                self.is_blocked |= matches!(wait, Wait::Steps | Wait::Long);
                 self.hold(QueuedReply::Later(work, wait), protocol);
+                if wait == Wait::Writes {
+                    self.postponed_until = self.held.len();
+                }
             }
             Outcome::Pushed { frames, .. } => {
                 for frame in frames {
@@ -178,6 +188,11 @@ impl Replies {
     /// pipeline of decisions admits it.
     pub fn is_blocked(&self) -> bool {
         self.is_blocked
+    }
+
+    /// Whether work has not begun yet, because it [waits for writes](Wait::Writes).
+    pub(super) fn has_postponed(&self) -> bool {
+        self.postponed_until > 0
     }
 
     /// The pending decisions.
@@ -227,6 +242,9 @@ impl Replies {
     }
 
     async fn settle_all_but(&mut self, left: usize, exec_lock: &ExecLock) {
+        if self.has_postponed() {
+            self.begin_postponed(exec_lock).await;
+        }
         while self.held.len() > left
             && let Some(held) = self.held.pop_front()
         {
@@ -251,6 +269,15 @@ impl Replies {
             self.out.extend_from_slice(&held.then);
         }
         self.places.clear();
+    }
+
+    /// Begins each work that waits for writes as soon as these are acknowledged. If such work also waited for
+    /// the reply to the last such work, each would take a round trip of its own.
+    async fn begin_postponed(&mut self, exec_lock: &ExecLock) {
+        for held in self.held.range_mut(..take(&mut self.postponed_until)) {
+            held.waiting.advance(exec_lock).await;
+        }
+        self.meter.set_now(Instant::now());
     }
 
     /// The bytes that can be sent.
@@ -289,13 +316,34 @@ impl Replies {
 }
 
 impl QueuedReply {
+    /// Begins work that waits for writes, and waits for any other reply.
+    async fn advance(&mut self, exec_lock: &ExecLock) {
+        match self {
+            Self::Node(pending) => {
+                let taken = replace(pending, Submitted::Ready(Reply::Value(None)));
+                *pending = Submitted::Ready(taken.wait().await);
+            }
+            Self::Later(work, Wait::Writes) => {
+                let first_step = poll_fn(|task| Poll::Ready(work.as_mut().poll(task)));
+                if let Poll::Ready(answer) = exec_lock.steps(first_step).await {
+                    *work = Box::pin(ready(answer));
+                }
+            }
+            Self::Later(work, _) | Self::Unanswered(work) => {
+                *work = Box::pin(ready(work.as_mut().await));
+            }
+        }
+    }
+
     /// Waits for the reply, and appends it.
     async fn encode(self, protocol: Protocol, exec_lock: &ExecLock, out: &mut BytesMut) {
         match self {
             Self::Node(pending) => encode_reply(pending.wait().await, protocol, out),
             // Work that only waits for replies needs no guard: it makes no more requests, so it
             // cannot come between those of a transaction.
-            Self::Later(work, Wait::Replies) => encode_result(work.await, protocol, out),
+            Self::Later(work, Wait::Replies | Wait::Writes) => {
+                encode_result(work.await, protocol, out)
+            }
             Self::Later(work, _) => encode_result(exec_lock.steps(work).await, protocol, out),
             Self::Unanswered(work) => drop(exec_lock.steps(work).await),
         }
@@ -330,7 +378,7 @@ fn fit(buffer: &mut BytesMut, before: usize, room: &mut usize) {
 #[cfg(test)]
 mod tests {
     use netdb_core::clock::Dot;
-    use netdb_node::request::{Reply, RequestError};
+    use netdb_node::request::RequestError;
     use tokio::sync::oneshot;
 
     use super::*;

@@ -1,4 +1,4 @@
-//! The reply to `PUBLISH`: how many subscriptions in the cluster its message reaches.
+//! `PUBLISH`: when its message leaves, and how many subscriptions in the cluster it reaches.
 //!
 //! The question leaves before the message, on the same links. So a subscriber is counted if its
 //! subscription was acknowledged before, even if it leaves as soon as it has the message.
@@ -6,12 +6,14 @@
 use std::sync::Weak;
 
 use bytes::Bytes;
+use netdb_node::request::RequestError;
 use netdb_resp::Value;
-use netdb_runtime::Patience;
+use netdb_runtime::{Handle, Patience};
 
 use super::audience::{PendingAudience, receivers};
+use super::keyspace_events::Events;
 use crate::outcome::{Outcome, Wait};
-use crate::spec::{Context, ReplyMode};
+use crate::spec::{Body, CommandFlags, Context, ReplyMode};
 use crate::survey::question::{MemberQuestion, answers_of};
 
 /// For a message of at least this length, the survey is sent after the message. Otherwise the reply
@@ -20,18 +22,68 @@ use crate::survey::question::{MemberQuestion, answers_of};
 const LONG_BYTES: usize = 16 * 1024;
 
 /// Publishes a message, and counts its receivers. Later commands do not wait for the count.
-pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: &Bytes) -> Outcome {
-    let asks =
-        !context.shared.settings.answers_per_node() && context.session.replies == ReplyMode::On;
+///
+/// A subscriber must find the earlier writes of the connection through any node, so the message is postponed
+/// while one of them is pending. A script or a transaction has waited for such writes before it began.
+pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: Bytes) -> Outcome {
+    let session = &mut *context.session;
+    let asks = !context.shared.settings.answers_per_node() && session.replies == ReplyMode::On;
     if context.node.is_in_turn() {
-        return publish_in_turn(context, channel, payload, asks);
+        return publish_in_turn(context, channel, &payload, asks);
     }
-    let (node, last) = (context.node, &mut context.session.pending_audience);
-    let ask = |last| asks.then(|| PendingAudience::ask(node, last, &channel));
+    let is_atomic = session.is_scripted || session.transaction.is_running();
+    if is_atomic || !session.causal_session.has_pending_write() {
+        return send(
+            context.node,
+            &mut session.pending_audience,
+            &channel,
+            &payload,
+            asks,
+        );
+    }
+    let node = context.node.clone();
+    let work = async move {
+        send(&node, &mut Weak::new(), &channel, &payload, asks)
+            .settled()
+            .await
+    };
+    Outcome::Later(Box::pin(work), Wait::Writes)
+}
+
+/// Whether a `PUBLISH` with these words may be postponed while its connection goes on. A long message must
+/// wait for crowded links when it leaves, and a client that listens gets its own message before the reply.
+pub(crate) fn may_be_postponed(context: &Context<'_>, command: &[Bytes]) -> bool {
+    command.iter().map(Bytes::len).sum::<usize>() < LONG_BYTES
+        && context.session.subscriptions.mailbox().is_none()
+}
+
+/// Whether a command may begin behind a postponed message. Its own messages must not overtake that one, and
+/// a new subscription must not get it.
+pub(crate) fn may_follow_postponed(context: &Context<'_>, command: &[Bytes]) -> bool {
+    let has_events = context.events().are_told() || context.events().has(Events::MISSED);
+    context.table.row_of(command).is_some_and(|row| {
+        row.is(CommandFlags::TO_CHANNEL)
+            || matches!(row.body, Some(Body::InBatch(_))) && !has_events
+    })
+}
+
+/// Sends a message now. `last` is the survey that the message may share.
+fn send(
+    node: &Handle,
+    last: &mut Weak<PendingAudience>,
+    channel: &Bytes,
+    payload: &Bytes,
+    asks: bool,
+) -> Outcome {
+    // A stopping node refuses writes, and the message may tell of an earlier write of its pipeline.
+    if node.lifecycle().is_stopping() {
+        return Outcome::Known(Err(RequestError::ShuttingDown.into()));
+    }
+    let ask = |last| asks.then(|| PendingAudience::ask(node, last, channel));
     let (pending, here) = if payload.len() < LONG_BYTES {
-        (ask(last), node.publish(&channel, payload))
+        (ask(last), node.publish(channel, payload))
     } else {
-        let here = node.publish(&channel, payload);
+        let here = node.publish(channel, payload);
         *last = Weak::new();
         (ask(last), here)
     };
