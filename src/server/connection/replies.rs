@@ -40,7 +40,7 @@ pub struct Replies {
     places: Vec<OwnedSemaphorePermit>,
     /// Whether work is held that later commands must not overtake.
     is_blocked: bool,
-    /// How many of the first held replies reach up to the last work that [waits for writes](Wait::Writes).
+    /// The index in `held` after the last work that [waits for writes](Wait::Writes); zero if there is none.
     postponed_until: usize,
     /// The pending decisions, if the blocking work consists only of decisions.
     pipeline: DecisionPipeline,
@@ -271,8 +271,8 @@ impl Replies {
         self.places.clear();
     }
 
-    /// Begins each work that waits for writes as soon as these are acknowledged. If such work also waited for
-    /// the reply to the last such work, each would take a round trip of its own.
+    /// Begins each postponed work as soon as the writes before it are acknowledged, without waiting for its
+    /// answer. Otherwise each `PUBLISH` of a pipeline would take a round trip of its own to count its receivers.
     async fn begin_postponed(&mut self, exec_lock: &ExecLock) {
         for held in self.held.range_mut(..take(&mut self.postponed_until)) {
             held.waiting.advance(exec_lock).await;

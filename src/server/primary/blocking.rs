@@ -36,7 +36,7 @@ const LOOK_WAIT_MIN: Duration = Duration::from_secs(3);
 /// How long after its timeout a client still waits for a primary that is only slow, as on a starved machine.
 const SLOW_PRIMARY_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// The least time for the primary on a node that hears no majority, and so expects no failover.
+/// Replaces [`LOOK_WAIT_MIN`] on a node that hears no majority, and so expects no failover.
 const ISOLATED_LOOK_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// What a blocked client tries, again and again.
