@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::object::{CollectionKind, key_of};
+use netdb_core::placement::PartitionId;
 use netdb_node::replication::{
     Change, CollectionRead, CollectionWrite, Consistency, ExpiryCondition, OnlyIf, OrderedWrite,
     PutMode, Reply, Request, RequestError, SetExpiry, Side,
@@ -782,6 +783,22 @@ impl World {
     pub fn see_failover(&mut self) {
         if self.settled_primaries().is_none() {
             (self.pool.clients.iter_mut()).for_each(|client| client.primaries = None);
+        }
+    }
+
+    /// Notes the election of `elected`, for one partition or for all. The former primary of a key may be back
+    /// before the key's open commands end, but those have then met two failovers.
+    pub fn see_election(&mut self, partition: Option<PartitionId>, elected: NodeId) {
+        self.see_failover();
+        for client in 0..self.pool.clients.len() {
+            let id = self
+                .plan
+                .profile
+                .keyspace()
+                .partition_of(&self.pool_key(client));
+            if partition.is_none_or(|partition| partition == id) {
+                (self.pool.clients[client].unharmed_primary).take_if(|former| *former != elected);
+            }
         }
     }
 

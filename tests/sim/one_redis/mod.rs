@@ -69,6 +69,12 @@ fn a_push_does_not_wait_for_a_primary_that_reaches_no_other_owner() {
     hold("strikes", &Profile::strikes(), [3_092]);
 }
 
+/// The primary hands over and returns while four commands are open. The checker once saw no failover in that.
+#[test]
+fn a_primary_that_is_back_at_once_has_still_failed_over() {
+    hold("strikes", &Profile::strikes(), [1_482]);
+}
+
 /// It takes a split in the moment after a newcomer has got its data.
 #[test]
 fn new_owners_must_wait_for_the_earlier_ones() {

@@ -190,8 +190,8 @@ impl World {
             }
         }
         // An election may end with the same primary, and within the time of one command.
-        if matches!(note, GroupNote::Primary { .. }) {
-            self.see_failover();
+        if let GroupNote::Primary { node: elected, .. } = note {
+            self.see_election(partition, elected);
         }
         // An old report of a voter may cause any handover, but real streams deliver none.
         if let GroupNote::HandsOver { to, .. } = note
