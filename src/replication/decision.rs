@@ -122,6 +122,17 @@ impl Request {
         self.pushes() || self.rewrites()
     }
 
+    /// Like [`rows`](Self::rows), but with the entries that a consumer of a stream asks for.
+    pub fn rows_expected(&self) -> usize {
+        match self {
+            Self::Alter {
+                alter: CollectionWrite::Stream(write),
+                ..
+            } => write.rows_expected(),
+            _ => self.rows(),
+        }
+    }
+
     /// Whether the request may give its client an item of a queue, or an entry of a stream.
     pub fn hands_out(&self) -> bool {
         match self {

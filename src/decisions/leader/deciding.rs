@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use netdb_core::clock::NodeId;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
     ConsistencyLevel, Effect, ProposalResult, Request, RequestError, Reservation, TURN_MAX,
@@ -12,7 +11,7 @@ use netdb_replication::{
 use netdb_store::PartitionDraft;
 
 use super::ahead::NoDraft;
-use super::{Leadership, QueuedProposal, RunningTurn};
+use super::{Leadership, QueuedProposal, RunningTurn, unapplied_bytes};
 use crate::context::{DECISION_WAIT, StepContext};
 use crate::draft::Executed;
 use crate::log::GroupRaft;
@@ -26,6 +25,10 @@ const PENDING_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// One step runs so many requests at most, about a millisecond's worth. The followers store and
 /// apply those decisions during the next step, so all members work at the same time.
 const STEP_REQUESTS_MAX: usize = 256;
+
+/// A step also ends when its decisions have written so many rows, some tens of milliseconds' worth.
+/// During a step the primary reads no messages, so no new request can pass the long ones.
+const STEP_ROWS_MAX: usize = 1024;
 
 /// The pause before parked requests are tried again.
 const PARKED_FOR: Duration = Duration::from_millis(5);
@@ -59,35 +62,37 @@ impl Leadership {
                 self.queue.push_front(queued);
             }
         }
-        let lane_of = |queued: &QueuedProposal| (queued.ticket.node, queued.proposal.lane);
-        let mut waiting: BTreeSet<(NodeId, u64)> = self.parked.iter().map(lane_of).collect();
+        let mut waiting = BTreeSet::from_iter(self.parked.iter().filter_map(QueuedProposal::lane));
         let left = self
             .queue
             .len()
             .saturating_sub(STEP_REQUESTS_MAX + unparked);
         let pending_max = (context.options.log_budget.of_decisions(true) / PENDING_PART)
             .clamp(PENDING_BYTES_MIN, PENDING_BYTES_MAX);
+        self.step_rows = 0;
+        let has_share = |lead: &Self| lead.queue.len() > left && lead.step_rows < STEP_ROWS_MAX;
         while self.turn.is_none()
-            && self.queue.len() > left
+            && has_share(self)
             && !self.is_lost
-            && raft.log().bytes_between(raft.applied(), u64::MAX) < pending_max
+            && unapplied_bytes(raft) < pending_max
+            && self.last_long.choose(raft, &mut self.queue)
             && let Some(queued) = self.queue.pop_front()
         {
-            let (lane, level) = (lane_of(&queued), queued.proposal.consistency.write);
+            let (origin, level) = (queued.ticket.node, queued.proposal.consistency.write);
             let apart = lies_apart(context, &queued).then_some(RequestError::Apart);
             if let Some(refusal) = apart.or_else(|| context.owners.refused(level)) {
                 self.refuse(&queued, refusal);
                 continue;
             }
             let has_lease =
-                level == ConsistencyLevel::One || context.is_current(lane.0, queued.arrived);
+                level == ConsistencyLevel::One || context.is_current(origin, queued.arrived);
             if !has_lease {
-                self.awaits_lease.get_or_insert((lane.0, queued.arrived));
+                self.awaits_lease.get_or_insert((origin, queued.arrived));
             }
             let is_free = has_lease
-                && (lane.1 == 0 || !waiting.contains(&lane))
-                && self.gathering.allows(context, lane.0, level)
-                && self.prerequisites.allow(lane.0, queued.ticket.number)
+                && !queued.lane().is_some_and(|lane| waiting.contains(&lane))
+                && self.gathering.allows(context, origin, level)
+                && self.prerequisites.allow(origin, queued.ticket.number)
                 && !context.awaits_seeds(level)
                 && !is_obstructed(context, &queued);
             let parked = if is_free {
@@ -95,10 +100,10 @@ impl Leadership {
             } else {
                 Some(queued)
             };
-            waiting.extend(parked.as_ref().map(lane_of));
+            waiting.extend(parked.as_ref().and_then(QueuedProposal::lane));
             self.parked.extend(parked);
         }
-        context.stir_if(left > 0 && self.queue.len() <= left);
+        context.stir_if(!self.queue.is_empty() && !has_share(self));
     }
 
     pub(super) fn refuse(&mut self, queued: &QueuedProposal, error: RequestError) {

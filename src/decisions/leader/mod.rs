@@ -1,13 +1,15 @@
 //! The primary during its term.
 //!
 //! The primary takes requests (`accept`), and fetches the plain writes of the other owners before its
-//! first decision (`gathering`). It runs one request after the other (`deciding`, `turns`) on drafts
-//! (`ahead`), gathers their writes in entries (`recording`), and answers when enough owners have an
-//! entry (`releases`). It tells the referees of its decisions, and settles their conflicts (`referee`).
+//! first decision (`gathering`). It runs one request after the other (`deciding`, `turns`), short ones
+//! first (`long_decisions`), on drafts (`ahead`). It gathers their writes in entries (`recording`), and
+//! answers when enough owners have an entry (`releases`). It tells the referees of its decisions, and
+//! settles their conflicts (`referee`).
 
 mod ahead;
 mod deciding;
 mod gathering;
+mod long_decisions;
 mod recording;
 mod referee;
 mod releases;
@@ -31,6 +33,7 @@ use netdb_store::exchange::Push;
 
 use self::ahead::DraftsAhead;
 use self::gathering::Gathering;
+use self::long_decisions::LastLongDecision;
 use self::referee::Referees;
 use self::releases::{Release, Releases};
 use self::told::ToldWrites;
@@ -85,6 +88,13 @@ struct QueuedProposal {
     contested: BTreeSet<Bytes>,
 }
 
+impl QueuedProposal {
+    /// Identifies the request's connection, whose requests keep their order. None if it has no connection.
+    fn lane(&self) -> Option<(NodeId, u64)> {
+        (self.proposal.lane != 0).then_some((self.ticket.node, self.proposal.lane))
+    }
+}
+
 /// The script or transaction that runs.
 struct RunningTurn {
     id: u64,
@@ -133,6 +143,9 @@ pub(crate) struct Leadership {
     unparked: Instant,
     /// The arrival of the first parked request for which the copies were not current.
     awaits_lease: Option<(NodeId, Instant)>,
+    last_long: LastLongDecision,
+    /// The rows that the decisions of the present step have written.
+    step_rows: usize,
     turn: Option<RunningTurn>,
     open: Option<OpenEntry>,
     drafts: DraftsAhead,
@@ -314,8 +327,7 @@ impl Leadership {
             self.pace_backlog(context, raft);
         }
         let is_long = |turn: &RunningTurn| context.has_passed(BUSY_TURN, turn.began);
-        self.turn.as_ref().is_some_and(is_long)
-            || raft.log().bytes_between(raft.applied(), u64::MAX) >= BUSY_BYTES
+        self.turn.as_ref().is_some_and(is_long) || unapplied_bytes(raft) >= BUSY_BYTES
     }
 
     /// Keeps the primary from fetching a backlog faster than its followers, which store no entry before they
@@ -543,6 +555,10 @@ fn pending<'a>(raft: &'a GroupRaft, open: Option<&'a OpenEntry>) -> impl Iterato
     let logged = batches_after(raft, raft.applied()).map(|(_, batch)| &**batch);
     let batches = logged.chain(open.map(|open| &open.batch));
     batches.flat_map(DecisionBatch::pushes)
+}
+
+fn unapplied_bytes(raft: &GroupRaft) -> u64 {
+    raft.log().bytes_between(raft.applied(), u64::MAX)
 }
 
 /// The time beyond the usual that the last applied entry and the later ones may take.

@@ -70,6 +70,8 @@ impl Leadership {
                 .replica
                 .merge(context.call(), pushes.iter().collect());
         }
+        self.last_long.note(index, request, pushes.len());
+        self.step_rows += pushes.len();
         let has_writes = !pushes.is_empty();
         open.batch.adds |= executed.adds;
         open.batch.is_forced |= has_writes && consistency.durability == Durability::Always;

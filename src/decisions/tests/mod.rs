@@ -177,6 +177,24 @@ fn no_copy_shows_a_turn_before_its_end() {
 }
 
 #[test]
+fn a_short_request_passes_the_long_ones_of_other_connections() {
+    const LONG: usize = 2_000;
+    let (mut network, _, other) = group_of_three();
+    for lane in 1..=3 {
+        network.use_lane(lane);
+        network.ask(other, program(&[b'a'; LONG]));
+    }
+    let behind_long = network.ask(other, append(b"b"));
+    network.use_lane(4);
+    let passing = network.ask(other, append(b"c"));
+    for _ in 0..3 {
+        assert!(network.run_turn(|_| {}));
+    }
+    assert_eq!(place(&network.await_reply(passing)), LONG + 1);
+    assert_eq!(place(&network.await_reply(behind_long)), 3 * LONG + 2);
+}
+
+#[test]
 fn the_turn_of_a_lost_primary_runs_again_and_takes_effect_once() {
     let (mut network, primary, other) = group_of_three();
     let asked = network.ask(other, program(b"ab"));

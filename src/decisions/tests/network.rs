@@ -10,7 +10,7 @@ use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{Keyspace, Phase, Placement, Profile, Roster, SplitRule};
 use netdb_replication::{
     Call, Change, Consistency, ConsistencyLevel, Effect, Gate, PeerMessage, Primaries, Reply,
-    ReplyTo, Request, View, Waiter,
+    ReplyTo, Request, Requester, View, Waiter,
 };
 use netdb_store::Options;
 use netdb_store::engine::{Engine, Memory};
@@ -33,6 +33,19 @@ struct Member {
     decisions: Decisions,
 }
 
+/// The number of a request, and the connection that has sent it.
+#[derive(Debug)]
+struct Client {
+    number: usize,
+    lane: u64,
+}
+
+impl Requester for Client {
+    fn lane(&self) -> u64 {
+        self.lane
+    }
+}
+
 pub(super) struct Network {
     roster: Roster,
     members: BTreeMap<NodeId, Member>,
@@ -40,6 +53,8 @@ pub(super) struct Network {
     cut_off: BTreeSet<NodeId>,
     /// Whether messages are lost although the links seem to work.
     is_mute: bool,
+    /// The connection of the next requests; zero for none.
+    lane: u64,
     now: Now,
     /// By the number of the request; none while the request waits.
     replies: Vec<Option<Reply>>,
@@ -81,6 +96,7 @@ impl Network {
             members: BTreeMap::new(),
             cut_off: BTreeSet::new(),
             is_mute: false,
+            lane: 0,
             now: Now {
                 mono: Instant::default(),
                 wall_ms: 1_000_000,
@@ -136,6 +152,11 @@ impl Network {
         self.is_mute = true;
     }
 
+    /// From now on, the requests come from the connection `lane`.
+    pub(super) fn use_lane(&mut self, lane: u64) {
+        self.lane = lane;
+    }
+
     pub(super) fn ids(&self) -> Vec<NodeId> {
         self.members.keys().copied().collect()
     }
@@ -164,7 +185,7 @@ impl Network {
         request: Request,
         write: ConsistencyLevel,
     ) -> usize {
-        let number = self.replies.len();
+        let (number, lane) = (self.replies.len(), self.lane);
         self.replies.push(None);
         let proposal = Proposal {
             request,
@@ -172,7 +193,7 @@ impl Network {
                 write,
                 ..Consistency::default()
             },
-            client: Some(ReplyTo::Here(Waiter::new(number))),
+            client: Some(ReplyTo::Here(Waiter::new(Client { number, lane }))),
             is_optional: false,
         };
         self.call(id, |of, call| of.decisions.propose(call, proposal));
@@ -261,7 +282,7 @@ impl Network {
                     inbox.leave(GroupInput::Message(id, message));
                 }
                 Effect::Reply { waiter, reply } => {
-                    let number: usize = waiter.into_client().unwrap();
+                    let Client { number, .. } = waiter.into_client().unwrap();
                     assert_eq!(self.replies[number].replace(reply), None, "a second reply");
                 }
                 Effect::Run { turn, program } => self.turns.push_back((id, turn, program)),

@@ -281,6 +281,19 @@ impl StreamWrite {
         matches!(self, Self::Group(_, GroupWrite::Consumer(..)))
     }
 
+    /// About how many rows the write changes if it finds all that it asks for. A pending entry has two.
+    pub fn rows_expected(&self) -> usize {
+        let entries = match self {
+            Self::Group(_, GroupWrite::Consumer(_, write)) => match write {
+                ConsumerWrite::Deliver { count, .. } => *count,
+                ConsumerWrite::Repeat(span) | ConsumerWrite::Search { span, .. } => span.count,
+                ConsumerWrite::Create | ConsumerWrite::Claim(..) => 1,
+            },
+            _ => 1,
+        };
+        usize::try_from(entries).map_or(usize::MAX, |entries| entries.saturating_mul(2))
+    }
+
     /// Approximate size in bytes.
     pub fn bytes(&self) -> usize {
         match self {
