@@ -33,13 +33,14 @@ const PAGE_MAX: usize = 10_000;
 /// message, as a single value does.
 const VALUES_BYTES_MAX: usize = VALUE_BYTES_MAX;
 
-/// Up to this size, all names of a collection are read to sample from them. In larger collections,
-/// [`AMONG`] neighbours of a random place are read: the first neighbour alone would be chosen more
-/// often if a wide gap lies before it. So a queue with some hundreds of jobs is processed as fast
-/// as a short one.
-const WHOLE_MAX: u64 = 2 * AMONG as u64;
-
+/// A sample is chosen among so many neighbours of each of some random places. The first neighbour
+/// alone would be chosen more often if a wide gap lies before it.
 const AMONG: usize = 64;
+
+/// A large sample takes several elements from each place, because a place costs a search of the tables
+/// and [`AMONG`] names. It still has at least `PLACES_MIN` places. Neighbours share only similar hashes.
+const TAKEN_AT_PLACE_MAX: usize = AMONG / 4;
+const PLACES_MIN: usize = 8;
 
 /// Attempts per requested element, since the same element may be found twice.
 const TRIES: usize = 4;
@@ -240,7 +241,9 @@ pub(super) fn sample(
     let mut rng = SmallRng::seed_from_u64(seed);
     let rows = keys.elements(kind, key)?.rows;
     let alive = rows.saturating_sub(keys.ended_fields(kind, key, expiry)?);
-    let all = (alive <= WHOLE_MAX.max(count as u64))
+    // A small collection has fewer names than its places would read, counting one place for the wrap-around.
+    let places = count.div_ceil(taken_at_place(count)) + 1;
+    let all = (alive <= (places * AMONG) as u64)
         .then(|| keys.shown_names(&collection, 0, usize::MAX, expiry))
         .transpose()?;
     let names = match all.filter(|all| !are_cut(&collection, all)) {
@@ -266,6 +269,11 @@ fn are_cut(collection: &[u8], names: &[Bytes]) -> bool {
     fill_a_read(names.iter().map(|name| element_row_bytes(collection, name)))
 }
 
+/// How many elements a sample of `count` takes from the neighbours of one place.
+fn taken_at_place(count: usize) -> usize {
+    (count / PLACES_MIN).clamp(1, TAKEN_AT_PLACE_MAX)
+}
+
 /// Names of random elements, each once. Each is chosen among the neighbours of a random place.
 fn among_neighbours(
     keys: Keys<'_>,
@@ -286,9 +294,10 @@ fn among_neighbours(
             near.extend(first);
         }
         near.retain(|name| !known.contains(name));
-        if let Some(name) = near.choose(rng) {
+        let wanted = taken_at_place(count).min(count - names.len());
+        // After a wrap-around, `near` may have a name twice.
+        for name in (near.sample(rng, wanted)).filter(|name| known.insert(Bytes::clone(name))) {
             bytes += name.len();
-            known.insert(name.clone());
             names.push(name.clone());
         }
     }

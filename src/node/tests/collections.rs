@@ -937,21 +937,28 @@ fn every_element_may_be_chosen_however_long_others_are() {
 #[test]
 fn elements_of_many_are_about_equally_likely() {
     const EACH: usize = 100;
-    let mut pair = hash_of(300, 1);
-    let mut chosen: BTreeMap<Bytes, usize> = BTreeMap::new();
-    for seed in 0..300 * EACH as u64 {
-        let ask = CollectionRead::Sample { seed, count: 1 };
-        let Reply::Elements { elements, .. } = pair.question(0, CollectionKind::Hash, ask) else {
-            panic!("no sample");
-        };
-        *chosen.entry(elements[0].0.clone()).or_default() += 1;
+    for (fields, count) in [(300, 1), (1_000, 100)] {
+        let mut pair = hash_of(fields, 1);
+        let mut chosen: BTreeMap<Bytes, usize> = BTreeMap::new();
+        for seed in 0..(fields * EACH / count) as u64 {
+            let ask = CollectionRead::Sample { seed, count };
+            let Reply::Elements { elements, .. } = pair.question(0, CollectionKind::Hash, ask)
+            else {
+                panic!("no sample");
+            };
+            let sample = BTreeSet::from_iter(elements.into_iter().map(|(field, _)| field));
+            assert_eq!(sample.len(), count);
+            for field in sample {
+                *chosen.entry(field).or_default() += 1;
+            }
+        }
+        let (least, most) = (chosen.values().min(), chosen.values().max());
+        assert_eq!(chosen.len(), fields);
+        assert!(
+            least >= Some(&(EACH / 3)) && most <= Some(&(EACH * 2)),
+            "{count} of {fields}: {least:?} to {most:?}"
+        );
     }
-    let (least, most) = (chosen.values().min(), chosen.values().max());
-    assert_eq!(chosen.len(), 300);
-    assert!(
-        least >= Some(&(EACH / 3)) && most <= Some(&(EACH * 2)),
-        "{least:?} to {most:?}"
-    );
 }
 
 #[test]

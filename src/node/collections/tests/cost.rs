@@ -348,6 +348,23 @@ impl Holder {
 
 /// Each command once read all rows of such a key, to leave out the expired ones.
 #[test]
+fn a_pop_of_many_members_takes_several_with_each_scan() {
+    let (engine, mut set) = counted(CollectionKind::Set);
+    for first in (0..size()).step_by(ELEMENTS_MAX) {
+        let members =
+            (first..first + ELEMENTS_MAX as u64).map(|n| (n.to_string().into(), Bytes::new()));
+        let (elements, only) = (members.collect(), PutMode::All);
+        set.alter(CollectionWrite::Put { elements, only }).unwrap();
+    }
+    let (seed, count) = (1, ELEMENTS_MAX);
+    let calls = engine.during(|| {
+        let popped = set.alter(CollectionWrite::Pop { seed, count });
+        assert_matches!(popped, Ok(Reply::Altered(popped)) if popped.taken.len() == count);
+    });
+    assert!(calls.scans <= count / 8, "{calls:?}");
+}
+
+#[test]
 fn a_set_that_has_begun_anew_is_counted_once() {
     let kind = CollectionKind::Set;
     let (engine, mut set) = counted(kind);
