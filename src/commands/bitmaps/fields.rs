@@ -50,6 +50,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Reads integers of any width within a value.")
         .run_in_batch(bitfield_ro),
     BASE.command("getbit", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .args(&[KEY, OFFSET])
         .summary("Returns one bit of a value.")
         .run_in_batch(one_bit),

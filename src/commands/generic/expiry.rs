@@ -31,6 +31,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Sets the expiration time of a key to a Unix timestamp.")
         .run_in_batch(|context, args| end(context, args, Unit::EXAT, "expireat")),
     BASE.command("expiretime", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .and(flags!(NO_TOUCH))
         .args(&[KEY])
         .since("7.0.0")
@@ -56,6 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Sets the expiration time of a key to a Unix milliseconds timestamp.")
         .run_in_batch(|context, args| end(context, args, Unit::PXAT, "pexpireat")),
     BASE.command("pexpiretime", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .and(flags!(NO_TOUCH))
         .args(&[KEY])
         .since("7.0.0")

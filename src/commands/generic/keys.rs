@@ -16,7 +16,9 @@ use netdb_resp::Value;
 use netdb_server::data_types::DataType;
 use netdb_server::failure::Failure;
 use netdb_server::outcome::succeeded;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Spec, Worker};
+use netdb_server::spec::{
+    Arg, Args, BatchContext, Context, Keys, Outcome, Pipelining, Spec, Worker,
+};
 use rand::RngExt;
 
 use super::copy::{Placing, is_there, put_value, remove_copied};
@@ -84,6 +86,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .atomic()
         .run(|context, args| rename(context, args, OnlyIf::Absent)),
     BASE.command("type", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .and(flags!(NO_TOUCH))
         .args(&[KEY])
         .summary("Determines the type of value stored at a key.")

@@ -57,6 +57,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Deletes one or more keys."),
     EXISTS
         .command("exists", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .and(flags!(NO_TOUCH))
         .summary("Determines whether one or more keys exist."),
     BASE.command("keys", READ)

@@ -73,6 +73,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .summary("Chooses members of a sorted set at random.")
         .run_in_batch(|context, args| random(context, args, SortedSet)),
     BASE.command("zrank", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .args(RANK)
         .since("2.0.0")
         .summary("Returns the rank of a member of a sorted set, counted from the lowest score.")
@@ -84,6 +85,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(short_if_undivided)
         .run_in_batch(|context, args| remove(context, args, SortedSet)),
     BASE.command("zrevrank", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .args(RANK)
         .since("2.0.0")
         .summary("Returns the rank of a member of a sorted set, counted from the highest score.")

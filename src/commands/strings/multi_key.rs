@@ -9,7 +9,9 @@ use netdb_node::change::{Changed, OnlyIf, SetExpiry};
 use netdb_node::request::{KeyRead, Reply, Request};
 use netdb_resp::{Value, pairs, parse_i64};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Spec, Worker};
+use netdb_server::spec::{
+    Arg, Args, BatchContext, Context, Keys, Outcome, Pace, Pipelining, Spec, Worker,
+};
 
 use super::values::{changed, found, value_or_null};
 use crate::generic::copy::is_there;
@@ -32,6 +34,7 @@ const DATA: &[Arg] = &[PAIRED];
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("mget", READ_FAST)
+        .pipelined(|_| Pipelining::ReadsStrings)
         .several_reads_if(|args| args.len() > 2)
         .args(&[KEY.multiple()])
         .summary("Returns the string values of one or more keys.")

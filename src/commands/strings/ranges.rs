@@ -40,6 +40,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|_| Pipelining::Short)
         .run_in_batch(setrange),
     BASE.command("strlen", READ_FAST)
+        .pipelined(|_| Pipelining::Coalesces)
         .args(&[KEY])
         .since("2.2.0")
         .summary("Returns the length of a string value.")

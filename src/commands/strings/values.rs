@@ -25,6 +25,7 @@ pub(crate) const BASE: Spec = Spec::family("string").keys(Keys::FIRST);
 
 pub(super) const COMMANDS: &[Spec] = &[
     BASE.command("get", READ_FAST)
+        .pipelined(|_| Pipelining::ReadsStrings)
         .args(&[KEY])
         .summary("Returns the string value of a key.")
         .run_in_batch(get),
@@ -37,7 +38,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .pipelined(|_| Pipelining::Long)
         .run_in_batch(|context, args| update(context, args.take(1), Change::Take, before)),
     BASE.command("getex", WRITE_FAST)
-        .pipelined(|_| Pipelining::WaitsForAll)
+        .pipelined(|_| Pipelining::RenewsString)
         .args(&[KEY, EXPIRY_OR_PERSIST.optional()])
         .since("6.2.0")
         .summary("Returns the string value of a key after setting its expiration time.")

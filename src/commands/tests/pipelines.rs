@@ -136,12 +136,40 @@ async fn the_length_of_a_stream_between_decisions_is_coalesced() {
     expect_runs(lines, &[1, 1], replies).await;
 }
 
+#[tokio::test]
+async fn reads_of_short_strings_between_decisions_are_coalesced() {
+    let lines = "GET k\nEXPIRE k 100\nEXISTS k\n".repeat(3);
+    expect_runs(&lines, &[1, 1], &"$3\r\nold\r\n:1\r\n:1\r\n".repeat(3)).await;
+    let lines = "MSET a 1 b 2\nMGET a b\n".repeat(3);
+    let replies = "+OK\r\n*2\r\n$1\r\n1\r\n$1\r\n2\r\n".repeat(3);
+    expect_runs(&lines, &[1, 1], &replies).await;
+}
+
+#[tokio::test]
+async fn renewals_of_short_strings_are_coalesced_behind_the_first() {
+    let lines =
+        "SET decided old\n".to_owned() + &"GETEX decided EX 100\n".repeat(4) + "TTL decided\n";
+    let replies = "+OK\r\n".to_owned() + &"$3\r\nold\r\n".repeat(4) + ":100\r\n";
+    expect_runs(&lines, &[1, 1], &replies).await;
+}
+
 /// The replies of coalesced calls are all in memory before the first is sent.
 #[tokio::test]
-async fn a_read_of_a_value_is_not_coalesced_because_its_reply_may_be_long() {
-    let lines = "INCR n\nGET k\n".repeat(3);
-    let replies = String::from_iter((1..=3).map(|n| format!(":{n}\r\n$3\r\nold\r\n")));
-    expect_runs(&lines, &[1, 1, 1], &replies).await;
+async fn a_read_of_long_strings_is_not_coalesced() {
+    let (server, mut peer) = ordered().await;
+    let value = "v".repeat(10_000);
+    expect_runs_of(
+        &server,
+        &mut peer,
+        &format!("SET v {value}\n"),
+        &[],
+        "+OK\r\n",
+    )
+    .await;
+    let bulk = format!("$10000\r\n{value}\r\n");
+    let replies = String::from_iter((1..=3).map(|n| format!(":{n}\r\n*2\r\n{bulk}{bulk}")));
+    let lines = "INCR n\nMGET v v\n".repeat(3);
+    expect_runs_of(&server, &mut peer, &lines, &[1, 1, 1], &replies).await;
 }
 
 #[tokio::test]

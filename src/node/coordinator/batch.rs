@@ -51,8 +51,8 @@ pub struct ShardBatch<'a> {
 /// What a copy holds under a key.
 #[derive(Clone, Copy, Debug)]
 pub struct KeyContents {
-    /// Whether the key has a string or a number.
-    pub has_value: bool,
+    /// The length of the key's string or number, if it has one.
+    pub value_bytes: Option<usize>,
     /// The number of its stored elements, visible or not.
     pub elements: u64,
 }
@@ -214,8 +214,9 @@ impl<'a> ShardBatch<'a> {
         let is_current = held.shard.serves(&held.view, partition)
             && leases.is_current(Some(partition), now.mono);
         let copy = held.shard.partition(partition).filter(|_| is_current)?;
+        let value = copy.keys().value_of(key, now.wall_ms).ok()?;
         Some(KeyContents {
-            has_value: copy.keys().value_of(key, now.wall_ms).ok()?.is_some(),
+            value_bytes: value.map(|version| version.length()),
             elements: rows_of_elements(copy.keys(), key).ok()?,
         })
     }

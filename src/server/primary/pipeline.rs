@@ -43,7 +43,8 @@ const PENDING_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// decisions leaves most of its writes to the asked node.
 const PLAIN_IN_A_ROW_MAX: usize = 16;
 
-/// Most bytes of a plain write that becomes a decision. A longer one takes more time than a round trip.
+/// Most bytes of a plain write that becomes a decision, and of the strings that a coalesced call reads. More
+/// bytes take longer than a round trip.
 const PLAIN_BYTES_MAX: usize = 16 * 1024;
 
 /// A plain write does not travel with decisions that have more bytes than this, or include a program. Such
@@ -79,7 +80,8 @@ impl PipelinedCall {
     ) -> Option<Self> {
         let mut pipelining = row.pipelining_of(args, is_program);
         let waits = match pipelining {
-            Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Coalesces => true,
+            Pipelining::Waits | Pipelining::Coalesces | Pipelining::ReadsStrings => true,
+            Pipelining::RenewsString => pending.is_some(),
             Pipelining::Plain(PlainWrite::Other) => pending.is_none(),
             Pipelining::Plain(PlainWrite::Push) => {
                 pending.is_none() && !context.node.requests().is_sharded()
@@ -145,10 +147,14 @@ impl PipelinedCall {
         }
         let (requests, keys) = (context.node.requests(), stored_keys(context, row, args));
         let is_program = row.is_program_in(context, args);
+        let contents = |key: &Bytes| context.contents(partition_of(context, Some(key)), key);
         // A turn deletes elements one by one, where a plain write deletes a range.
-        let is_small = |key: &Bytes| {
-            let contents = context.contents(partition_of(context, Some(key)), key);
-            contents.is_some_and(|key| key.elements <= DELETED_ELEMENTS_MAX)
+        let is_small = |key| contents(key).is_some_and(|key| key.elements <= DELETED_ELEMENTS_MAX);
+        // The replies of coalesced calls are all in memory before the first is sent.
+        let reads_little = || {
+            let spend =
+                |left: usize, key| left.checked_sub(contents(key)?.value_bytes.unwrap_or(0));
+            keys.iter().try_fold(PLAIN_BYTES_MAX, spend).is_some()
         };
         let may_delete = row.is(CommandFlags::WRITE) && matches!(row.group, "generic" | "string");
         let deletes_few = || !may_delete || keys.iter().all(is_small);
@@ -161,9 +167,11 @@ impl PipelinedCall {
             Pipelining::Plain(PlainWrite::Comparing) => true,
             Pipelining::Plain(write) => pending.has_room_for(write) && deletes_few(),
             Pipelining::Coalesces => pending.has_room_for(PlainWrite::Other) && deletes_few(),
-            Pipelining::Waits | Pipelining::WaitsForAll | Pipelining::Pops => false,
+            Pipelining::ReadsStrings => pending.has_room_for(PlainWrite::Other) && reads_little(),
+            Pipelining::RenewsString => reads_little(),
+            Pipelining::Waits | Pipelining::Pops => false,
         };
-        // The reply to a coalesced call is short, and must not count among the long ones.
+        // The reply to a coalesced write is short, and must not count among the long ones.
         if pipelining == Pipelining::Long {
             pipelining = Pipelining::Short;
         }
@@ -238,7 +246,8 @@ fn is_decision(
     });
     let is_due = if write == PlainWrite::Expiry {
         let is_due = |key: KeyContents| {
-            (follows || key.has_value && pending.is_none()) && key.elements <= DELETED_ELEMENTS_MAX
+            (follows || key.value_bytes.is_some() && pending.is_none())
+                && key.elements <= DELETED_ELEMENTS_MAX
         };
         context.contents(partition, &key).is_some_and(is_due)
     } else {
@@ -413,11 +422,13 @@ impl DecisionPipeline {
     pub(crate) fn add(&mut self, call: PipelinedCall) {
         let is_plain = matches!(
             call.pipelining,
-            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other) | Pipelining::Coalesces
+            Pipelining::Plain(PlainWrite::Push | PlainWrite::Other)
+                | Pipelining::Coalesces
+                | Pipelining::ReadsStrings
         );
         self.plain_in_a_row = if is_plain { self.plain_in_a_row + 1 } else { 0 };
         self.bytes = self.bytes.saturating_add(call.bytes);
-        self.long_count += usize::from(call.pipelining == Pipelining::Long);
+        self.long_count += usize::from(call.pipelining.may_answer_long());
         let fitting = PENDING_REPLY_BYTES_MAX / self.expected_bytes.max(1);
         let has_room = self.long_count < fitting.clamp(1, LONG_PENDING_MAX);
         self.last = has_room.then_some(call);

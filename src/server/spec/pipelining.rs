@@ -16,11 +16,15 @@ pub enum Pipelining {
     /// The call waits, because it may use this node's copy, which must have the effects of earlier
     /// decisions.
     Waits,
-    /// The call waits, and also for forwarded writes, because it may become a decision.
-    WaitsForAll,
     /// As [`Waits`](Self::Waits), for a call whose reply is about as long as a number. Behind pending
     /// decisions a short call is coalesced with its neighbours.
     Coalesces,
+    /// As [`Coalesces`](Self::Coalesces) if the strings of the call's keys are short in this node's copy.
+    /// They may grow before the call runs, so its reply counts as [`Long`](Self::Long).
+    ReadsStrings,
+    /// As [`ReadsStrings`](Self::ReadsStrings), for a call that then changes its string by a decision. So it
+    /// also waits for forwarded writes, and later calls are coalesced behind it.
+    RenewsString,
     /// The call does not wait, but more requests may follow its first one, so later calls wait for
     /// it. The reply is about as long as a number.
     Last,
@@ -48,14 +52,19 @@ impl Pipelining {
 
     /// Whether the call may make more requests after its first one.
     pub(crate) fn may_take_steps(self) -> bool {
-        matches!(self, Self::Last | Self::Pops)
+        matches!(self, Self::Last | Self::Pops | Self::RenewsString)
+    }
+
+    /// Whether the reply may be of any length, in a call that others may follow.
+    pub(crate) fn may_answer_long(self) -> bool {
+        matches!(self, Self::Long | Self::ReadsStrings | Self::RenewsString)
     }
 
     /// Whether the call may become a decision after it has begun.
     pub(crate) fn waits_for_forwarded(self) -> bool {
         matches!(
             self,
-            Self::WaitsForAll | Self::Plain(PlainWrite::Expiry | PlainWrite::Comparing)
+            Self::RenewsString | Self::Plain(PlainWrite::Expiry | PlainWrite::Comparing)
         )
     }
 }
