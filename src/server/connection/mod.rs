@@ -59,8 +59,8 @@ use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Meter};
 use crate::primary::pipeline::may_overtake;
 use crate::pubsub::mailbox::Mail;
-use crate::pubsub::publishing::{may_be_postponed, may_follow_postponed};
-use crate::spec::{CommandFlags, Context, Session, await_disk};
+use crate::pubsub::publishing::may_misplace_message;
+use crate::spec::{Context, Session, await_disk};
 use crate::state::{Registration, ServerState};
 use crate::transaction::exec;
 use crate::transaction::exec_lock::ALONE_PAUSE;
@@ -808,10 +808,10 @@ fn wait_before(
         && let Some(dependence) = gate.holds(context, words)
     {
         Some(Rest::AtGate(dependence))
-    } else if waits_to_send(context, decoded) {
+    } else if matches!(decoded, Decoded::Command(words) if waits_to_send(context, words)) {
         Some(Rest::Sends)
     } else if matches!(decoded, Decoded::Command(words) if may_overtake(context, words)
-        || replies.has_postponed() && !may_follow_postponed(context, words))
+        || may_misplace_message(context, words, replies.has_postponed()))
         || !replies.take_room(context)
     {
         Some(Rest::MayHaveMore)
@@ -825,32 +825,8 @@ fn wait_before(
 /// Whether a command must [wait](Connection::await_sending). It waits before it begins while the
 /// links to other nodes are crowded, so that none of its messages has to be dropped. Scripts that
 /// publish wait on the primary, where their messages leave.
-fn waits_to_send(context: &Context<'_>, decoded: &Decoded) -> bool {
-    let is_crowded = context.node.links().are_crowded();
-    // A subscriber must find the earlier writes of this connection through any node.
-    let has_write = context.session.causal_session.has_pending_write();
-    let (true, Decoded::Command(command)) = (is_crowded || has_write, decoded) else {
-        return false;
-    };
-    let waits = |commands: &[Vec<Bytes>]| {
-        if is_crowded {
-            context.fill_links(commands)
-        } else {
-            let mut rows = commands
-                .iter()
-                .filter_map(|command| context.table.row_of(command));
-            rows.any(|row| row.is(CommandFlags::TO_CHANNEL))
-        }
-    };
-    let transaction = &context.session.transaction;
-    match context.table.row_of(command) {
-        Some(row) if row.name == "exec" => waits(transaction.waiting()),
-        _ if transaction.is_queueing() => false,
-        _ => {
-            waits(std::slice::from_ref(command))
-                && (is_crowded || !may_be_postponed(context, command))
-        }
-    }
+fn waits_to_send(context: &Context<'_>, command: &Vec<Bytes>) -> bool {
+    context.node.links().are_crowded() && context.fill_links(context.commands_run_by(command))
 }
 
 impl Connection {

@@ -50,21 +50,39 @@ pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: Bytes) -> Out
     Outcome::Later(Box::pin(work), Wait::Writes)
 }
 
+/// Whether a command must wait for the earlier replies of its connection. Otherwise a message could leave
+/// before an earlier write is acknowledged, or before a postponed message.
+pub(crate) fn may_misplace_message(
+    context: &Context<'_>,
+    command: &Vec<Bytes>,
+    has_postponed: bool,
+) -> bool {
+    let publishes = |command: &[Bytes]| {
+        (context.table.row_of(command)).is_some_and(|row| row.is(CommandFlags::TO_CHANNEL))
+    };
+    if has_postponed && !publishes(command) && !is_silent(context, command) {
+        return true;
+    }
+    context.session.causal_session.has_pending_write()
+        && context
+            .commands_run_by(command)
+            .iter()
+            .any(|one| publishes(one))
+        && !(publishes(command) && may_be_postponed(context, command))
+}
+
 /// Whether a `PUBLISH` with these words may be postponed while its connection goes on. A long message must
 /// wait for crowded links when it leaves, and a client that listens gets its own message before the reply.
-pub(crate) fn may_be_postponed(context: &Context<'_>, command: &[Bytes]) -> bool {
+fn may_be_postponed(context: &Context<'_>, command: &[Bytes]) -> bool {
     command.iter().map(Bytes::len).sum::<usize>() < LONG_BYTES
         && context.session.subscriptions.mailbox().is_none()
 }
 
-/// Whether a command may begin behind a postponed message. Its own messages must not overtake that one, and
-/// a new subscription must not get it.
-pub(crate) fn may_follow_postponed(context: &Context<'_>, command: &[Bytes]) -> bool {
+/// Whether a command is known to publish nothing, not even a keyspace event, and to begin no subscription.
+fn is_silent(context: &Context<'_>, command: &[Bytes]) -> bool {
     let has_events = context.events().are_told() || context.events().has(Events::MISSED);
-    context.table.row_of(command).is_some_and(|row| {
-        row.is(CommandFlags::TO_CHANNEL)
-            || matches!(row.body, Some(Body::InBatch(_))) && !has_events
-    })
+    let row = context.table.row_of(command);
+    !has_events && row.is_some_and(|row| matches!(row.body, Some(Body::InBatch(_))))
 }
 
 /// Sends a message now. `last` is the survey that the message may share.

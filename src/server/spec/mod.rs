@@ -267,6 +267,17 @@ impl<'a> Context<'a> {
         self.session.events.as_ref().unwrap_or(&self.shared.events)
     }
 
+    /// The commands that run when the client sends `command`: those of its transaction for `EXEC`, and none
+    /// if `command` is only queued.
+    pub(super) fn commands_run_by<'c>(&'c self, command: &'c Vec<Bytes>) -> &'c [Vec<Bytes>] {
+        let transaction = &self.session.transaction;
+        match self.table.row_of(command) {
+            Some(row) if row.name == "exec" => transaction.waiting(),
+            _ if transaction.is_queueing() => &[],
+            _ => std::slice::from_ref(command),
+        }
+    }
+
     /// Whether these commands may send so much that they must wait for crowded links: they publish,
     /// or write with keyspace events, or are long.
     pub(super) fn fill_links(&self, commands: &[Vec<Bytes>]) -> bool {
