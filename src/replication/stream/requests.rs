@@ -283,15 +283,19 @@ impl StreamWrite {
 
     /// About how many rows the write changes if it finds all that it asks for. A pending entry has two.
     pub fn rows_expected(&self) -> usize {
-        let entries = match self {
-            Self::Group(_, GroupWrite::Consumer(_, write)) => match write {
-                ConsumerWrite::Deliver { count, .. } => *count,
-                ConsumerWrite::Repeat(span) | ConsumerWrite::Search { span, .. } => span.count,
-                ConsumerWrite::Create | ConsumerWrite::Claim(..) => 1,
-            },
+        let rows = match self {
+            Self::Group(_, GroupWrite::Consumer(_, write)) => u64::saturating_mul(
+                2,
+                match write {
+                    ConsumerWrite::Deliver { count, .. } => *count,
+                    ConsumerWrite::Repeat(span) | ConsumerWrite::Search { span, .. } => span.count,
+                    ConsumerWrite::Create | ConsumerWrite::Claim(..) => 1,
+                },
+            ),
+            Self::Trim(trim) => trim.limit,
             _ => 1,
         };
-        usize::try_from(entries).map_or(usize::MAX, |entries| entries.saturating_mul(2))
+        usize::try_from(rows).unwrap_or(usize::MAX)
     }
 
     /// Approximate size in bytes.

@@ -112,10 +112,17 @@ impl<'a> StreamView<'a> {
         most: usize,
     ) -> Result<Vec<EntryName>, RequestError> {
         let ranks = self.ranks(prefix, &span.low.to_bytes(), &span.high.to_bytes())?;
-        self.suffixes(prefix, ranks, span.from, most)?
-            .into_iter()
-            .map(|name| EntryName::parse(name).ok_or(MALFORMED))
-            .collect()
+        parsed(self.suffixes(prefix, ranks, span.from, most)?)
+    }
+
+    /// The names of at most `most` entries, behind the first `skipped` ones.
+    pub(super) fn entries_from(
+        &self,
+        skipped: u64,
+        most: usize,
+    ) -> Result<Vec<EntryName>, RequestError> {
+        let Range { start, end } = self.ranks(ENTRIES, &[], &[])?;
+        parsed(self.suffixes(ENTRIES, end.min(start + skipped)..end, Side::First, most)?)
     }
 
     /// The names under `prefix` that have this id.
@@ -249,4 +256,9 @@ impl<'a> StreamView<'a> {
         }
         Ok(())
     }
+}
+
+fn parsed(suffixes: Vec<Bytes>) -> Result<Vec<EntryName>, RequestError> {
+    let parse = |suffix| EntryName::parse(suffix).ok_or(MALFORMED);
+    suffixes.into_iter().map(parse).collect()
 }

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 use super::streams::keeping;
 use super::*;
 use crate::collections::clear::{beside_value, remove_ended};
-use netdb_replication::PutMode;
+use netdb_replication::{PutMode, StreamStep};
 
 impl Holder {
     /// A stream of 3,000 entries, a few in each millisecond, with a group and old pending entries.
@@ -60,13 +60,15 @@ impl Holder {
 }
 
 #[test]
-fn a_large_trim_writes_little_and_leaves_the_same() {
+fn a_large_trim_is_one_step_that_writes_little_and_leaves_the_same() {
     for kept in [0, 1, 500] {
         let [mut cut, mut plain] = [true, false].map(Holder::with_entries);
         cut.sent.clear();
-        assert_eq!(cut.steps(keeping(kept)).count, 3_000 - kept);
+        for stream in [&mut cut, &mut plain] {
+            let trimmed = stream.step(StreamStep::Write(keeping(kept)));
+            assert_eq!((trimmed.count, trimmed.rest), (3_000 - kept, None));
+        }
         assert!(cut.sent.len() < 20, "{}", cut.sent.len());
-        plain.steps(keeping(kept));
         assert_eq!(cut.all_elements(), plain.all_elements());
         cut.sweep(true);
         cut.sweep(true);

@@ -94,8 +94,8 @@ impl Holder {
 
     fn alter(&mut self, alter: CollectionWrite) -> Result<Reply, RequestError> {
         let rows_max = match &alter {
-            // The entries of one batch, and the records of their group and consumer.
-            CollectionWrite::Stream(write) if streams::hands_out(write) => {
+            // The primary lets short requests pass a write that announces many rows.
+            CollectionWrite::Stream(write) if write.rows_expected() > ELEMENTS_MAX / 2 => {
                 netdb_replication::NAMED_MAX + 2
             }
             _ => ELEMENTS_MAX + 1,

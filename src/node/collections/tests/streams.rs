@@ -39,7 +39,7 @@ fn numbers(result: StreamResult) -> Vec<u64> {
 }
 
 impl Holder {
-    fn step(&mut self, step: StreamStep) -> StreamResult {
+    pub(super) fn step(&mut self, step: StreamStep) -> StreamResult {
         let reply = match step {
             StreamStep::Read(read) => self.ask(CollectionRead::Stream(read.into())),
             StreamStep::Write(write) => self.alter(CollectionWrite::Stream(write.into())).unwrap(),
@@ -159,27 +159,24 @@ fn a_late_entry_is_found_behind_more_entries_than_one_search_reads() {
         assert_eq!(a.deliver(1), [late]);
     }
     assert!(!a.calls_a_consumer());
-
-    // A trim of several steps keeps what is added between them.
-    let mut rest = a.step(StreamStep::Write(keeping(0))).rest;
-    a.enter(5, 3);
-    a.steps(keeping(9));
-    while let Some(step) = rest {
-        rest = a.step(step).rest;
-    }
-    assert_eq!(a.first_entries(9), [3]);
 }
 
-/// Whether a write gives a batch of entries to a consumer.
-pub(super) fn hands_out(write: &StreamWrite) -> bool {
-    use ConsumerWrite::{Deliver, Repeat, Search};
-    matches!(
-        write,
-        StreamWrite::Group(
-            _,
-            GroupWrite::Consumer(_, Deliver { .. } | Repeat(_) | Search { .. })
-        )
-    )
+#[test]
+fn a_trim_that_is_too_long_for_one_step_keeps_what_is_added_between_its_steps() {
+    let [mut stream, _] = sides();
+    for _ in 0..5_000 {
+        stream.enter(1, 0);
+    }
+    let StreamResult {
+        count, mut rest, ..
+    } = stream.step(StreamStep::Write(keeping(0)));
+    assert!(count < ELEMENTS_MAX as u64, "{count}");
+    stream.enter(5, 3);
+    stream.steps(keeping(9));
+    while let Some(step) = rest {
+        rest = stream.step(step).rest;
+    }
+    assert_eq!(stream.first_entries(9), [3]);
 }
 
 #[test]

@@ -5,12 +5,13 @@ use netdb_core::object::{StreamFields, StreamId};
 
 use super::{StreamChange, planned};
 use crate::collections::clear::Planned;
+use crate::collections::cut::CUT_ROWS_MIN;
 use crate::collections::state::CollectionState;
 use crate::collections::streams::names::{ENTRIES, EntryName, HEAD, id_of_entry};
 use crate::collections::streams::records::{EntryRecord, StreamHead, StreamRecord};
 use netdb_replication::{
-    ELEMENTS_MAX, NewStreamId, Reply, RequestError, Side, StreamRefusal, StreamSpan, StreamStep,
-    StreamTrim, StreamWrite, TrimGoal,
+    ELEMENTS_MAX, KEYS_BYTES_MAX, NewStreamId, Reply, RequestError, Side, StreamRefusal,
+    StreamSpan, StreamStep, StreamTrim, StreamWrite, TrimGoal,
 };
 
 /// A rough trim removes entries in batches. Those of Redis have at most so many entries and bytes.
@@ -24,7 +25,11 @@ const ENTRY_OVERHEAD_BYTES: u64 = 16;
 /// within twice its length, and a rough trim of a few entries does nothing, as in Redis.
 const BATCH_ENTRIES_FEW: u64 = 16;
 
-/// Most entries that one step trims.
+/// A trim is one step if it deletes at most so many rows. That covers the trims that are too small for a cut,
+/// and the entries that a cut leaves because they share a millisecond with the first kept entry.
+const WHOLE_TRIM_MAX: u64 = 2 * CUT_ROWS_MIN;
+
+/// Most rows that each step of a longer trim deletes, so that other requests do not wait for long.
 const TRIMMED_MAX: u64 = ELEMENTS_MAX as u64 - 1;
 
 fn new_id(wanted: NewStreamId, last: StreamId, now_ms: u64) -> Result<StreamId, StreamRefusal> {
@@ -126,20 +131,22 @@ impl StreamChange<'_> {
         }
         // The limit of a later step is exactly what is left. Only the first one looks for a cut.
         let is_first = trim.is_rough || count < trim.limit;
-        let mut done = if is_first {
+        let hidden = if is_first {
             self.cut_first(head, count)?
         } else {
             0
         };
-        if done == 0 {
-            done = count.min(TRIMMED_MAX);
-            let first = self
-                .view
-                .within(ENTRIES, StreamSpan::end(Side::First), done as usize)?;
-            for name in first.iter().chain(&new).take(done as usize) {
-                self.remove_entry(head, name);
-            }
+        // Each row repeats the name of the key.
+        let whole_max = WHOLE_TRIM_MAX.min((KEYS_BYTES_MAX / self.key.len().max(1)) as u64);
+        let deleted = match count - hidden {
+            left if is_first && left <= whole_max => left,
+            left => left.min(TRIMMED_MAX),
+        };
+        let first = self.view.entries_from(hidden, deleted as usize)?;
+        for name in first.iter().chain(&new).take(deleted as usize) {
+            self.remove_entry(head, name);
         }
+        let done = hidden + deleted;
         if count > done {
             // The rest ends at an id: entries that others add or trim meanwhile do not move it.
             let rank = self.view.order.rank(ENTRIES)? + count - 1;
