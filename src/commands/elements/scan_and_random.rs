@@ -25,7 +25,7 @@ use crate::rows::{COUNT_OPTION, CURSOR, CommandResult, KEY, MATCH};
 const CHOSEN_THERE_MAX: usize = 64;
 
 /// Choosing one random element takes about as long as reading so many in their order.
-const READS_PER_CHOICE: u64 = 32;
+const READS_PER_CHOICE: u64 = 8;
 
 const NOVALUES: Arg = Arg::switch("NOVALUES");
 
