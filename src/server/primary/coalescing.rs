@@ -96,10 +96,7 @@ impl CoalescedCalls {
     }
 
     async fn next_answer(&mut self) -> Result<Answer, Failure> {
-        let first = self.waiting.iter().take(CALLS_MAX);
-        if let count @ 2.. = first.take_while(|call| call.is_unsent()).count()
-            && !self.begins_with_local_read()
-        {
+        if let count @ 2.. = self.count_for_program() {
             self.run_together(count).await;
         }
         let mut call = self.waiting.pop_front().ok_or_else(unanswered)?;
@@ -111,17 +108,25 @@ impl CoalescedCalls {
             .await
     }
 
-    /// Whether the first call needs no round trip.
-    fn begins_with_local_read(&mut self) -> bool {
+    /// How many of the first calls are to share a program. A program neither begins nor ends with a read
+    /// that this node can answer without a round trip.
+    fn count_for_program(&mut self) -> usize {
+        let first = self.waiting.iter().take(CALLS_MAX);
+        let unsent @ 2.. = first.take_while(|call| call.is_unsent()).count() else {
+            return 0;
+        };
         let context = self.driver.context();
         let has_copy = |key: &Bytes| context.node.requests().has_copy(key);
-        self.waiting.front().is_some_and(|call| {
+        let is_local = |call: &WaitingCall| {
             call.only_reads()
                 && context.consistency().read == ConsistencyLevel::One
-                && stored_keys(&context, call.row, &call.args)
-                    .iter()
-                    .all(has_copy)
-        })
+                && (stored_keys(&context, call.row, &call.args).iter()).all(has_copy)
+        };
+        if self.waiting.front().is_some_and(is_local) {
+            return 0;
+        }
+        let last_ones = self.waiting.range(..unsent).rev();
+        unsent - last_ones.take_while(|call| is_local(call)).count()
     }
 
     /// Sends the first `count` calls as one program. The primary may run only the first ones.
