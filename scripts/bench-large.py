@@ -51,6 +51,7 @@ def bench_keys(everyone, size):
         ("20,000 PFADD, one by one", [], adds("one"), 1),
         ("20,000 PFADD, pipelined", [], adds("all"), IN_FLIGHT),
         ("SRANDMEMBER of 100 members", many("SADD s"), ["SRANDMEMBER s 100"], 1),
+        ("SPOP of 3,000 members", [], ["SPOP s 3000"], 1),
         ("DEL of a set", [], ["DEL s"], 1),
         ("XTRIM of half a stream", ["XADD x * f v"] * size, [f"XTRIM x MAXLEN {size // 2}"], 1),
         ("DEL of the other half", [], ["DEL x"], 1),
@@ -62,7 +63,8 @@ def bench_pipelines(everyone):
     patterns = [
         "LPUSH capped N; LTRIM capped 0 99", "ZADD feed N N; ZREMRANGEBYRANK feed 0 -101", "XADD log MAXLEN 100 * f N",
         "INCR calls:N; EXPIRE calls:N 600; TTL calls:N", "SET new:N v; RENAME new:N live:N", "SETBIT seen N 1",
-        "PFADD page:N u", "PFADD day:N u; EXPIRE day:N 600",
+        "PFADD page:N u", "PFADD day:N u; EXPIRE day:N 600", "MSET a:N v b:N v; MGET a:N b:N",
+        "GET a:N; EXPIRE a:N 600", "GETEX a:N EX 600",
     ]
     names = lambda pattern: ", ".join(command.split()[0] for command in pattern.split(";"))
     repeated = lambda pattern: [
