@@ -26,7 +26,7 @@ OF_ANY_TYPE = [
 TYPES = {
     "string": [
         "SET K N", "SET L N", "SET K N EX 5000", "SET K N NX", "GET K", "INCR K", "GETDEL K", "MSET K N L N", "MGET K L",
-        "EVAL CALL 1 K GET K", "MULTI; INCR K; GET L; EXEC", "WATCH K; MULTI; SET K N; EXEC"],
+        "GETEX K EX 5000", "EVAL CALL 1 K GET K", "MULTI; INCR K; GET L; EXEC", "WATCH K; MULTI; SET K N; EXEC"],
     "hash": ["HSET K E N", "HSET K E N E N", "HDEL K E", "HGET K E", "HLEN K", "HINCRBY K E 1", "HSETNX K E N", "EVAL CALL 1 K HLEN K"],
     "set": ["SADD K E", "SADD L E E", "SREM K E", "SCARD K", "SISMEMBER K E", "SMOVE K L E", "SUNIONSTORE K K L", "SORT K ALPHA"],
     "sorted set": ["ZADD K N E", "ZADD K N E N E", "ZREM K E", "ZPOPMIN K", "ZINCRBY K 1 E", "ZRANGE K 0 -1 WITHSCORES", "ZCARD K"],
