@@ -122,7 +122,7 @@ impl Request {
         self.pushes() || self.rewrites()
     }
 
-    /// Like [`rows`](Self::rows), but with the entries that a consumer of a stream asks for.
+    /// Like [`rows`](Self::rows), but counts the entries that a delivery or a trim of a stream may change.
     pub fn rows_expected(&self) -> usize {
         match self {
             Self::Alter {

@@ -38,7 +38,8 @@ const VALUES_BYTES_MAX: usize = VALUE_BYTES_MAX;
 const AMONG: usize = 64;
 
 /// A large sample takes several elements from each place, because a place costs a search of the tables
-/// and [`AMONG`] names. It still has at least `PLACES_MIN` places. Neighbours share only similar hashes.
+/// and [`AMONG`] names. The sample still has at least `PLACES_MIN` places. Elements are sorted by their
+/// hashes, so taking neighbours favours no kind of element.
 const TAKEN_AT_PLACE_MAX: usize = AMONG / 4;
 const PLACES_MIN: usize = 8;
 

@@ -281,7 +281,8 @@ impl StreamWrite {
         matches!(self, Self::Group(_, GroupWrite::Consumer(..)))
     }
 
-    /// About how many rows the write changes if it finds all that it asks for. A pending entry has two.
+    /// About how many rows the write changes if it finds all that it asks for. A pending entry has
+    /// two rows.
     pub fn rows_expected(&self) -> usize {
         let rows = match self {
             Self::Group(_, GroupWrite::Consumer(_, write)) => u64::saturating_mul(
