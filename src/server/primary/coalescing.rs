@@ -13,12 +13,14 @@ use netdb_node::request::ConsistencyLevel;
 use parking_lot::Mutex;
 
 use super::dispatch::attempt;
-use super::program::{TurnAnswer, TurnProgram, may_work_in_steps, stored_keys};
+use super::program::{
+    TurnAnswer, TurnProgram, is_by_isolation, may_repeat_plainly, may_work_in_steps, stored_keys,
+};
 use crate::answer::Answer;
 use crate::driver::Driver;
 use crate::failure::Failure;
 use crate::outcome::Wait;
-use crate::spec::{Args, CommandFlags, Context, Outcome, Spec};
+use crate::spec::{Args, CommandFlags, Context, Outcome, Pipelining, PlainWrite, Spec};
 
 /// Most calls in one program. A turn seldom gets further before it [is long](netdb_node::Draft::is_long).
 const CALLS_MAX: usize = 128;
@@ -44,6 +46,16 @@ impl WaitingCall {
 
     fn only_reads(&self) -> bool {
         self.row.is(CommandFlags::READONLY)
+    }
+
+    /// Whether an isolated node runs the call by itself, although the primary may have run it too.
+    fn is_repeatable(&self) -> bool {
+        self.only_reads()
+            || self.row.is_repeatable(&self.args)
+            || matches!(
+                self.row.pipelining_of(&self.args, false),
+                Pipelining::Plain(PlainWrite::Expiry) | Pipelining::RenewsString
+            )
     }
 }
 
@@ -131,12 +143,15 @@ impl CoalescedCalls {
 
     /// Sends the first `count` calls as one program. The primary may run only the first ones.
     async fn run_together(&mut self, count: usize) {
+        let is_optional = may_repeat_plainly(&self.driver.context())
+            && self.waiting.range(..count).all(WaitingCall::is_repeatable);
         let ran = {
             let (context, calls) = (self.driver.context(), self.waiting.range(..count));
             let keys = (calls.clone()).flat_map(|call| stored_keys(&context, call.row, &call.args));
             let commands: Vec<Vec<Bytes>> = calls.map(|call| call.args.all().to_vec()).collect();
             let program = TurnProgram {
                 may_end_early: true,
+                is_optional,
                 ..TurnProgram::of(&context, commands, false)
             };
             program.run(&context, keys.collect(), false)
@@ -147,6 +162,9 @@ impl CoalescedCalls {
                 for (call, reply) in calls.zip(replies) {
                     call.state = CallState::Answered(Answer::received(reply));
                 }
+            }
+            Err(error) if is_optional && is_by_isolation(self.driver.node(), &error) => {
+                calls.for_each(|call| call.state = CallState::Alone);
             }
             // The writes may have taken effect. The reads need no primary.
             Err(error) if !may_work_in_steps(&error) && !error.is_about_length() => {

@@ -19,7 +19,7 @@ use crate::driver::Driver;
 use crate::failure::{Code, Failure};
 use crate::outcome::Wait;
 use crate::reading::read_at_one_moment;
-use crate::spec::{Args, Blocking, CommandFlags, Context, Outcome, Pipelining, PlainWrite, Spec};
+use crate::spec::{Args, Blocking, Context, Outcome, Pipelining, PlainWrite, Spec};
 
 /// Runs a command once: on the primary if its requests must take effect together.
 pub(crate) fn attempt(
@@ -57,8 +57,7 @@ pub(crate) fn attempt(
     let keys = stored_keys(context, row, args);
     let is_script = row.group == "scripting";
     let mut program = TurnProgram::of(context, vec![args.all().to_vec()], is_script);
-    program.is_optional =
-        row.is(CommandFlags::REPEATABLE) && !row.is_program(args) && may_repeat_plainly(context);
+    program.is_optional = row.is_repeatable(args) && may_repeat_plainly(context);
     let node = program.is_optional.then(|| context.node.clone());
     let ran = program.run(context, keys, context.session.pipelined.is_some());
     let in_steps = row.has_steps().then(|| {

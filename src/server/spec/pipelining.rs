@@ -100,6 +100,11 @@ impl Spec {
             || self.is(CommandFlags::RATHER_AS_ONE) && !context.node.is_in_turn() && can_be_one()
     }
 
+    /// Whether a node that becomes isolated replaces the program of this call by plain writes.
+    pub(crate) fn is_repeatable(&self, args: &Args) -> bool {
+        self.is(CommandFlags::REPEATABLE) && !self.is_program(args)
+    }
+
     /// Whether a program that the primary cannot run as one runs in steps.
     pub(crate) fn has_steps(&self) -> bool {
         self.group != "scripting" && !self.is(CommandFlags::NEVER_IN_STEPS)

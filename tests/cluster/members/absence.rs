@@ -91,6 +91,33 @@ fn writes_that_wait_for_the_primary_go_on_when_their_node_is_isolated() {
     }
 }
 
+#[test]
+fn a_pipeline_of_renewals_goes_on_when_its_node_is_isolated() {
+    let net = Cuttable::start(3, 3, &[]);
+    let primary = net.at(&await_group(&net.cluster.nodes));
+    let [asked, other] = [1, 2].map(|next| (primary + next) % 3);
+    let node = &net.cluster.nodes[asked];
+    let (lines, replies): (Vec<_>, Vec<_>) = [
+        ("EXPIRE session 1000", Value::Integer(1)),
+        ("GET session", Value::bulk("v")),
+        ("EXPIRE session 2000", Value::Integer(1)),
+        ("GETEX session EX 3000", Value::bulk("v")),
+        ("MSET one 1 two 2", Value::ok()),
+    ]
+    .into_iter()
+    .unzip();
+    let words = |line: &str| line.split(' ').map(str::to_owned).collect();
+    let commands = Vec::from_iter(lines.into_iter().map(words));
+    let mut client = node.connect();
+    node.put("session", "v");
+    // The node keeps its lease until the second cut, and so coalesces the calls behind the first one.
+    net.cut(asked, &[primary]);
+    thread::scope(|scope| {
+        scope.spawn(move || assert_eq!(client.call_all(&commands), Ok(replies)));
+        net.cut(asked, &[primary, other]);
+    });
+}
+
 /// The primary may have run these commands, so an error must not say that nothing was changed.
 #[test]
 fn a_write_that_an_isolated_node_cannot_repeat_has_an_unknown_result() {
