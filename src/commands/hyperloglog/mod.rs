@@ -36,6 +36,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .args(&[KEY, Arg::new("element", "string").optional().multiple()])
         .summary("Adds elements to a HyperLogLog key. Creates the key if it doesn't exist.")
         .access(&[INSERT])
+        .and(flags!(REPEATABLE))
         .pipelined(|_| Pipelining::Coalesces)
         .run(add),
     BASE.command("pfcount", READ)

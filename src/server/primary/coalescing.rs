@@ -57,6 +57,12 @@ impl WaitingCall {
                 Pipelining::Plain(PlainWrite::Expiry) | Pipelining::RenewsString
             )
     }
+
+    /// Whether an isolated node can run the call on its own copy.
+    fn needs_no_primary(&self) -> bool {
+        let pipelining = self.row.pipelining_of(&self.args, false);
+        self.is_repeatable() || matches!(pipelining, Pipelining::Plain(_) | Pipelining::Coalesces)
+    }
 }
 
 /// The calls that have no reply yet, in their order. A burst bounds their number.
@@ -121,10 +127,14 @@ impl CoalescedCalls {
     }
 
     /// How many of the first calls are to share a program. A program neither begins nor ends with a read
-    /// that this node can answer without a round trip.
+    /// that this node can answer without a round trip. On an isolated node the program is likely to fail, so
+    /// it ends before the first call that needs no primary.
     fn count_for_program(&mut self) -> usize {
+        let is_isolated = self.driver.node().operator().is_isolated();
+        let may_join =
+            |call: &&WaitingCall| call.is_unsent() && !(is_isolated && call.needs_no_primary());
         let first = self.waiting.iter().take(CALLS_MAX);
-        let unsent @ 2.. = first.take_while(|call| call.is_unsent()).count() else {
+        let unsent @ 2.. = first.take_while(may_join).count() else {
             return 0;
         };
         let context = self.driver.context();

@@ -92,7 +92,7 @@ fn writes_that_wait_for_the_primary_go_on_when_their_node_is_isolated() {
 }
 
 #[test]
-fn a_pipeline_of_renewals_goes_on_when_its_node_is_isolated() {
+fn a_pipeline_of_plain_writes_and_reads_goes_on_when_its_node_is_isolated() {
     let net = Cuttable::start(3, 3, &[]);
     let primary = net.at(&await_group(&net.cluster.nodes));
     let [asked, other] = [1, 2].map(|next| (primary + next) % 3);
@@ -103,6 +103,8 @@ fn a_pipeline_of_renewals_goes_on_when_its_node_is_isolated() {
         ("EXPIRE session 2000", Value::Integer(1)),
         ("GETEX session EX 3000", Value::bulk("v")),
         ("MSET one 1 two 2", Value::ok()),
+        ("SET one 3", Value::ok()),
+        ("PFADD visitors a", Value::Integer(1)),
     ]
     .into_iter()
     .unzip();
