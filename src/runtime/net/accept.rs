@@ -23,7 +23,7 @@ use crate::system::background::aside;
 use crate::system::limiter::log_limited;
 use crate::transport::introduction::{Introduced, NOBODY};
 use crate::transport::queue::LONG_BYTES;
-use crate::transport::stream::{BEAT, Frame, FrameWriter, StreamError, silence_max};
+use crate::transport::stream::{BEAT, Frame, FrameWriter, StreamError, is_silent, silence_max};
 
 /// Most streams whose peer has not introduced itself yet. Each takes a small buffer. If there are
 /// more, the oldest is dropped: a peer introduces itself within a few round trips, so the oldest
@@ -162,7 +162,7 @@ impl Peers {
             tokio::select! {
                 biased;
                 _ = beat.tick() => {
-                    if heard.elapsed() > silence_max(self.node.view().round_trip(from)) {
+                    if is_silent(&mut beat, heard, silence_max(self.node.view().round_trip(from))) {
                         reader.last_chance().await?;
                     }
                     writer.lock().await.send(&Frame::Pong(pinged)).await?;

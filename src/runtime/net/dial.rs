@@ -16,7 +16,7 @@ use super::Peers;
 use crate::transport::introduction::Introduced;
 use crate::transport::link_faults;
 use crate::transport::links::Outgoing;
-use crate::transport::stream::{BEAT, Frame, FrameReader, StreamError, silence_max};
+use crate::transport::stream::{BEAT, Frame, FrameReader, StreamError, is_silent, silence_max};
 
 /// How long connecting and the introduction may take together.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -127,7 +127,7 @@ impl Peers {
                 biased;
                 _ = beat.tick() => {
                     let silence_max = silence_max(self.node.view().round_trip(peer));
-                    if heard.elapsed() > silence_max {
+                    if is_silent(&mut beat, heard, silence_max) {
                         reader.last_chance().await?;
                     }
                     beats = beats.wrapping_add(1);

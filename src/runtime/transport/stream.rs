@@ -23,7 +23,7 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, Interval, timeout, timeout_at};
 
 use super::link_faults;
 use super::long_frames::LongFrames;
@@ -43,6 +43,17 @@ const SILENCE_TRIPS: u32 = 10;
 /// How long a stream with this round trip may be silent.
 pub(crate) fn silence_max(round_trip: Duration) -> Duration {
     SILENCE_MAX + round_trip * SILENCE_TRIPS
+}
+
+/// Whether a peer that was last `heard` then has been silent for too long. If the silence would become too
+/// long before the next `beat`, the beat moves to that moment. A link that closed up to a beat later would
+/// outlast the default timeout of the writes that wait for its peer.
+pub(crate) fn is_silent(beat: &mut Interval, heard: Instant, silence_max: Duration) -> bool {
+    let (now, due) = (Instant::now(), heard + silence_max);
+    if now < due && due < now + BEAT {
+        beat.reset_at(due);
+    }
+    due <= now
 }
 
 /// How long to read from the socket once more before a peer is declared silent.
@@ -348,4 +359,21 @@ pub(crate) fn halves(
         },
     };
     (reader, writer)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silence_is_noticed_between_two_heartbeats() {
+        let mut beat = tokio::time::interval(BEAT);
+        let (heard, silence_max) = (Instant::now(), BEAT / 2);
+        let mut scheduled = beat.tick().await;
+        while !is_silent(&mut beat, heard, silence_max) {
+            scheduled = beat.tick().await;
+        }
+        assert!(scheduled <= heard + silence_max);
+        assert!(heard.elapsed() >= silence_max);
+    }
 }
