@@ -121,7 +121,7 @@ pub(super) const COMMANDS: &[Spec] = &[
         .since("8.0.0")
         .summary("Sets the values of fields together with their expiry.")
         .atomic_if(is_long)
-        .pipelined(|_| Pipelining::PLAIN)
+        .pipelined(hsetex_pipelining)
         .run_in_batch(hsetex),
 ];
 
@@ -136,6 +136,24 @@ fn unless_long(args: &Args, of_one: Pipelining) -> Pipelining {
         Pipelining::Waits
     } else {
         of_one
+    }
+}
+
+/// The primary decides an `HSETEX` that depends on the old fields.
+fn hsetex_pipelining(args: &Args) -> Pipelining {
+    let Some(fields) = (2..args.len()).find(|at| args.is(*at, "fields")) else {
+        return Pipelining::Waits;
+    };
+    let count = positive(args, fields + 1, NO_FIELDS).map_or(0, |count| count.min(args.len()));
+    let mut options = (2..fields).chain(fields + 2 + 2 * count..args.len());
+    if options.any(|at| {
+        ["fnx", "fxx", "keepttl"]
+            .iter()
+            .any(|word| args.is(at, word))
+    }) {
+        unless_long(args, Pipelining::Short)
+    } else {
+        Pipelining::PLAIN
     }
 }
 

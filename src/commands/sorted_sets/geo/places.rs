@@ -6,11 +6,11 @@ use netdb_core::object::Score;
 use netdb_node::request::{CollectionRead, ScoreCondition};
 use netdb_resp::{Protocol, Value};
 use netdb_server::failure::Failure;
-use netdb_server::spec::{Arg, Args, BatchContext, Keys, Spec};
+use netdb_server::spec::{Arg, Args, BatchContext, Keys, Pipelining, Spec};
 
 use super::grid::GeoPoint;
 use crate::elements::arguments::double;
-use crate::elements::{names_many, several, values_of};
+use crate::elements::{names_many, several, short_if_undivided, values_of};
 use crate::options::{NX_OR_XX, OptionReader, meaning};
 use crate::refusal::bail;
 use crate::report::array;
@@ -34,7 +34,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
         ])
         .summary("Adds places to a sorted set, or moves them.")
         .access(&[UPDATE])
-        .pipelined(|args| plain_scores(args, (2..5).any(|at| args.is(at, "ch"))))
+        .pipelined(geoadd_pipelining)
         .run_in_batch(geoadd),
     BASE.command("geodist", READ)
         .args(&[KEY, MEMBER, Arg::new("other", "string"), UNIT.optional()])
@@ -98,9 +98,24 @@ fn each(
     })
 }
 
-fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
+/// The index of the first argument of `GEOADD` behind its options.
+fn first_place(args: &Args) -> usize {
     let is_option = |at: &usize| ["nx", "xx", "ch"].iter().any(|word| args.is(*at, word));
-    let first = 2 + (2..args.len()).take_while(is_option).count();
+    2 + (2..args.len()).take_while(is_option).count()
+}
+
+/// The primary decides a `GEOADD` with a condition.
+fn geoadd_pipelining(args: &Args) -> Pipelining {
+    let has = |word| (2..first_place(args)).any(|at| args.is(at, word));
+    if has("nx") || has("xx") {
+        short_if_undivided(args)
+    } else {
+        plain_scores(args, has("ch"))
+    }
+}
+
+fn geoadd(context: &BatchContext<'_, '_>, args: &mut Args) -> CommandResult {
+    let first = first_place(args);
     let has = |word| (2..first).any(|at| args.is(at, word));
     let only = ScoreCondition {
         absent: has("nx"),
