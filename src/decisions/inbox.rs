@@ -26,8 +26,8 @@ pub struct Proposal {
     pub consistency: Consistency,
     /// Where the reply goes; `None` for a request of the node itself that needs no reply.
     pub client: Option<ReplyTo>,
-    /// Whether plain writes take the place of this decision if its node becomes isolated: it changes an
-    /// expiry, or is a program that its client may run again.
+    /// Whether plain writes take the place of this decision if its node becomes isolated: any owner could
+    /// run the request, or the request is a program that its client may run again.
     pub is_optional: bool,
 }
 

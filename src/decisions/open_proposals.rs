@@ -72,14 +72,15 @@ impl OpenProposal {
             || context.scope.needs_majority(context.view, false)
     }
 
-    /// Whether the request is to become plain writes, because this node is isolated (R104). The primary may
-    /// have run the request too, so the refusal of a strict quorum could be untrue.
-    fn becomes_plain(&self, context: &StepContext<'_>) -> bool {
+    /// Whether the request no longer waits for the primary, because this node is isolated (R104). It gets its
+    /// reply from the log, or else becomes plain writes. The primary may have run the request too, so the refusal
+    /// of a strict quorum could be untrue, and a push could add its items twice.
+    fn goes_on_alone(&self, context: &StepContext<'_>) -> bool {
         let request = &self.proposal.request;
         let partition = || request.partition(&context.view.placement.keyspace());
         self.proposal.is_optional
             && self.proposal.consistency.write != ConsistencyLevel::StrictQuorum
-            && self.decided.is_none()
+            && (self.exposure == 0 || self.decided.is_some() || !request.pushes())
             && context.replica.is_isolated(Some(partition()))
             && !context.breaks(InjectedFault::AwaitPrimaryInIsolation)
     }
@@ -429,19 +430,21 @@ impl OpenProposals {
         self.seen.0 = self.seen.1;
     }
 
-    /// Ends the wait of the requests that become plain writes, unless they follow a decision of their
-    /// connection. A program ends only if its connection has sent no later request, because the plain writes
-    /// that replace the program would otherwise take effect after that request.
+    /// Ends the requests that go on without the primary, unless they follow a decision of their
+    /// connection. A program ends only if all later requests of its connection are programs that end too. The
+    /// plain writes that replace the program would take effect after any other request.
     pub(crate) fn end_optional(&mut self, context: &mut StepContext<'_>) {
         if !context.replica.is_isolated(None) {
             return;
         }
-        let last_of_lane = BTreeMap::from_iter(self.open.iter().map(|(at, ask)| (ask.lane(), *at)));
+        let is_plain = |ask: &OpenProposal| ask.proposal.request.is_plain_write();
+        let others =
+            (self.open.iter()).filter(|(_, ask)| is_plain(ask) || !ask.goes_on_alone(context));
+        let last_other = BTreeMap::from_iter(others.map(|(number, ask)| (ask.lane(), number)));
         let (mut waiting_lanes, mut ending) = (BTreeSet::new(), Vec::new());
         for (number, ask) in &self.open {
-            let is_last = last_of_lane.get(&ask.lane()) == Some(number);
-            if ask.becomes_plain(context)
-                && (is_last || ask.proposal.request.is_plain_write())
+            if ask.goes_on_alone(context)
+                && (is_plain(ask) || last_other.get(&ask.lane()) < Some(&number))
                 && !waiting_lanes.contains(&ask.lane())
             {
                 ending.push(*number);
@@ -507,8 +510,8 @@ impl OpenProposals {
         let Some(mut ask) = self.take(number) else {
             return;
         };
-        if refusal.is_none() && ask.proposal.request.is_plain_write() && ask.becomes_plain(context)
-        {
+        let has_no_result = refusal.is_none() && ask.decided.is_none();
+        if has_no_result && ask.proposal.request.is_plain_write() && ask.goes_on_alone(context) {
             return context.replica.run_alone(context.call(), ask.proposal);
         }
         if !ask.may_answer_from_log(context) {

@@ -236,7 +236,8 @@ impl<'a> ShardBatch<'a> {
         if role != Role::Decision || !has_owner {
             return self.coordinator.ask_first_owner(task, request, role);
         }
-        let has_plain_form = matches!(request, Request::Run { .. }) || request.rewrites();
+        let has_plain_form =
+            matches!(request, Request::Run { .. }) || request.is_plain_write() && !request.counts();
         let proposal = Proposal {
             is_optional: wants_primary && has_plain_form,
             request,

@@ -50,18 +50,18 @@ impl WaitingCall {
 
     /// Whether an isolated node runs the call by itself, although the primary may have run it too.
     fn is_repeatable(&self) -> bool {
-        self.only_reads()
-            || self.row.is_repeatable(&self.args)
-            || matches!(
-                self.row.pipelining_of(&self.args, false),
-                Pipelining::Plain(PlainWrite::Expiry) | Pipelining::RenewsString
-            )
+        let pipelining = self.row.pipelining_of(&self.args, false);
+        self.needs_no_primary() && pipelining != Pipelining::Plain(PlainWrite::Push)
     }
 
     /// Whether an isolated node can run the call on its own copy.
     fn needs_no_primary(&self) -> bool {
-        let pipelining = self.row.pipelining_of(&self.args, false);
-        self.is_repeatable() || matches!(pipelining, Pipelining::Plain(_) | Pipelining::Coalesces)
+        self.only_reads()
+            || self.row.is_repeatable(&self.args)
+            || matches!(
+                self.row.pipelining_of(&self.args, false),
+                Pipelining::Plain(_) | Pipelining::Coalesces | Pipelining::RenewsString
+            )
     }
 }
 
@@ -153,8 +153,8 @@ impl CoalescedCalls {
 
     /// Sends the first `count` calls as one program. The primary may run only the first ones.
     async fn run_together(&mut self, count: usize) {
-        let is_optional = may_repeat_plainly(&self.driver.context())
-            && self.waiting.range(..count).all(WaitingCall::is_repeatable);
+        let may_repeat = may_repeat_plainly(&self.driver.context());
+        let is_optional = may_repeat && self.waiting.range(..count).all(WaitingCall::is_repeatable);
         let ran = {
             let (context, calls) = (self.driver.context(), self.waiting.range(..count));
             let keys = (calls.clone()).flat_map(|call| stored_keys(&context, call.row, &call.args));
@@ -173,13 +173,11 @@ impl CoalescedCalls {
                     call.state = CallState::Answered(Answer::received(reply));
                 }
             }
-            Err(error) if is_optional && is_by_isolation(self.driver.node(), &error) => {
-                calls.for_each(|call| call.state = CallState::Alone);
-            }
             // The writes may have taken effect. The reads need no primary.
             Err(error) if !may_work_in_steps(&error) && !error.is_about_length() => {
+                let repeats = may_repeat && is_by_isolation(self.driver.node(), &error);
                 for call in calls {
-                    call.state = if call.only_reads() {
+                    call.state = if call.only_reads() || repeats && call.is_repeatable() {
                         CallState::Alone
                     } else {
                         CallState::Answered(Err(error.clone().into()))

@@ -67,15 +67,16 @@ pub(crate) fn attempt(
     let shared = Arc::clone(context.shared);
     let cache = context.session.filled_cache().cloned();
     let work = async move {
-        let has_steps = |error: &_| {
-            may_work_in_steps(error)
-                || node
-                    .as_ref()
-                    .is_some_and(|node| is_by_isolation(node, error))
+        let is_isolated = |error: &_| {
+            node.as_ref()
+                .is_some_and(|node| is_by_isolation(node, error))
         };
         match (ran.await, in_steps) {
             (Ok(answer), _) => answer.of_command(&shared, cache.as_ref()),
-            (Err(error), Some((call, permit))) if has_steps(&error) && permit.claim() => {
+            // An isolated node needs no permit, because no later decision can succeed there.
+            (Err(error), Some((call, permit)))
+                if permit.claim() && may_work_in_steps(&error) || is_isolated(&error) =>
+            {
                 call.run_here().await
             }
             (Err(error), _) => Err(error.into()),

@@ -1,10 +1,11 @@
 //! What the other nodes keep for a member that is away, and what a node serves while the others are away.
 
+use std::sync::{Arc, Weak};
 use std::thread;
 
 use netdb_resp::Value;
 
-use crate::support::client::{fields, text};
+use crate::support::client::{Connection, fields, text};
 use crate::support::cuttable::Cuttable;
 use crate::support::reshard::{await_group, primary_first, settled_cluster};
 use crate::support::{Cluster, LATER, Node, call, eventually, same};
@@ -13,6 +14,10 @@ use crate::support::{Cluster, LATER, Node, call, eventually, same};
 const SHARE: usize = 4_000_000;
 const KEY_BYTES: usize = 20_000;
 const WRITES: usize = 2 * SHARE / KEY_BYTES;
+
+fn words_of(line: &str) -> Vec<String> {
+    line.split(' ').map(str::to_owned).collect()
+}
 
 fn logged_keys(node: &Node) -> usize {
     node.status().unwrap()["log_rows"].parse().unwrap()
@@ -108,8 +113,7 @@ fn a_pipeline_of_plain_writes_and_reads_goes_on_when_its_node_is_isolated() {
     ]
     .into_iter()
     .unzip();
-    let words = |line: &str| line.split(' ').map(str::to_owned).collect();
-    let commands = Vec::from_iter(lines.into_iter().map(words));
+    let commands = Vec::from_iter(lines.into_iter().map(words_of));
     let mut client = node.connect();
     node.put("session", "v");
     // The node keeps its lease until the second cut, and so coalesces the calls behind the first one.
@@ -117,6 +121,49 @@ fn a_pipeline_of_plain_writes_and_reads_goes_on_when_its_node_is_isolated() {
     thread::scope(|scope| {
         scope.spawn(move || assert_eq!(client.call_all(&commands), Ok(replies)));
         net.cut(asked, &[primary, other]);
+    });
+}
+
+/// Behind an `EXPIRE` or `MSET`, plain writes go to the primary too: one by one, or as a coalesced program.
+#[test]
+fn pipelines_of_plain_writes_that_are_under_way_go_on_when_their_node_is_isolated() {
+    let cluster = primary_first(settled_cluster(3, 3));
+    let [primary, node, other] = &cluster.nodes[..] else {
+        unreachable!("three nodes");
+    };
+    node.put("session", "v");
+    let rounds = [
+        "EXPIRE session 1000 -> 1; SET a # -> OK; HSET h # v -> 1; SADD s # -> 1; SREM s # -> 1",
+        "EXPIRE session 1000 -> 1; GET session -> v; MSET b # e# v -> OK; SET f v -> OK; DEL e# f -> 2",
+        "MSET c # d # -> OK",
+        "ZADD z CH # member -> 1",
+    ];
+    let run = |mut client: Connection, round: &str, running: Weak<()>| {
+        for number in (1..).take_while(|_| running.strong_count() > 0) {
+            let rounds = (0..200).map(|at| round.replace('#', &format!("{number}{at:03}")));
+            let lines = Vec::from_iter(rounds).join("; ");
+            let calls = lines.split("; ").filter_map(|call| call.split_once(" -> "));
+            let commands = Vec::from_iter(calls.clone().map(|(line, _)| words_of(line)));
+            for ((line, expected), reply) in calls.zip(client.call_all(&commands).unwrap()) {
+                assert_eq!(text(&reply), expected, "{line}");
+            }
+        }
+    };
+    thread::scope(|scope| {
+        let running = Arc::new(());
+        for round in rounds {
+            let (client, running) = (node.connect(), Arc::downgrade(&running));
+            scope.spawn(move || run(client, round, running));
+        }
+        eventually("all pipelines have begun", LATER, || {
+            same(call(node, "EXISTS a b c z"), Value::Integer(4))
+        });
+        for paused in [primary, other] {
+            paused.signal("STOP");
+        }
+        eventually("an isolated node", LATER, || {
+            same(node.log().contains("cannot reach a majority"), true)
+        });
     });
 }
 
