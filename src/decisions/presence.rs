@@ -104,12 +104,16 @@ impl Presence {
         self.work = work;
     }
 
+    /// Whether the process has stood still since its last step.
+    pub(crate) fn has_stalled(&self, now: Instant) -> bool {
+        now.since(self.stepped) >= STALL + self.work
+    }
+
     /// Advances the time. Returns whether the process has stood still.
     pub(crate) fn advance(&mut self, now: Instant) -> bool {
-        let gap = now.since(self.stepped);
+        let (gap, has_stalled) = (now.since(self.stepped), self.has_stalled(now));
         self.stepped = self.stepped.max(now);
         self.awake = self.awake + gap.min(STALL / 2);
-        let has_stalled = gap >= STALL + self.work;
         if has_stalled {
             self.woke = self.awake;
         }

@@ -274,4 +274,6 @@ pub enum InjectedFault {
     FetchWithoutReports,
     /// N141: a primary stays although its copy is far behind (R106).
     LeadFromBehind,
+    /// N142: a primary runs requests whose node may have become isolated since it sent them (R107).
+    RunAbandonedRequests,
 }

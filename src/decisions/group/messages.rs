@@ -121,7 +121,7 @@ impl RaftGroup {
                 context.note(GroupNote::Forgot);
             }
             if let Some(lead) = &mut seat.lead {
-                lead.forget(&peer_changes.gone);
+                lead.forget(context, peer_changes);
             }
             // After a stall another primary may have been elected.
             match seat.lead {

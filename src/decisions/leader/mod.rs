@@ -41,6 +41,7 @@ use super::context::StepContext;
 use super::own_writes::Prerequisites;
 use crate::context::DECISION_WAIT;
 use crate::log::{GroupRaft, batches_after};
+use crate::presence::PeerChanges;
 
 pub(crate) use recording::ENTRY_TIME;
 
@@ -276,10 +277,32 @@ impl Leadership {
         self.gathering.told(from, clocks);
     }
 
-    /// Forgets which writes the nodes in `gone` were told of: those messages may have been lost
+    /// Forgets which writes the nodes that are gone were told of: those messages may have been lost
     /// with their links.
-    pub(crate) fn forget(&mut self, gone: &BTreeSet<NodeId>) {
-        self.told.forget(gone);
+    ///
+    /// Also returns the requests of those nodes, and after a stall the requests of all other nodes (R107). Such a
+    /// node may have become isolated, and have made the writes itself. A late run would undo its next writes.
+    pub(crate) fn forget(&mut self, context: &StepContext<'_>, changes: &PeerChanges) {
+        self.told.forget(&changes.gone);
+        let may_have_gone_on = |node: NodeId| {
+            (changes.gone.contains(&node) || changes.has_stalled && node != context.me)
+                && !context.breaks(InjectedFault::RunAbandonedRequests)
+        };
+        // Later requests of the same round must not overtake the returned ones.
+        for (_, (_, last)) in (self.arrived.iter_mut()).filter(|(node, _)| may_have_gone_on(**node))
+        {
+            *last = u64::MAX;
+        }
+        let mut stays = |queued: &QueuedProposal| {
+            let is_returned = may_have_gone_on(queued.ticket.node);
+            if is_returned {
+                (self.releases).rule(queued.ticket, queued.round, ProposalResult::Returned);
+            }
+            !is_returned
+        };
+        self.turn.take_if(|turn| !stays(&turn.queued));
+        self.parked.retain(&mut stays);
+        self.queue.retain(stays);
     }
 
     /// Runs requests and appends their entry. Returns whether the primary may be silent for long.
@@ -309,7 +332,9 @@ impl Leadership {
         if !can_store && !mandate.is_leaving {
             self.refuse_unstorable(context);
         }
-        if is_ready && can_store && !is_stuck && !mandate.is_leaving && mandate.goes_on {
+        // After a turn, this runs without a step. Only a step acts on a stall.
+        let may_decide = is_ready && !is_stuck && !context.presence.has_stalled(context.now.mono);
+        if may_decide && can_store && !mandate.is_leaving && mandate.goes_on {
             self.decide(context, raft);
         }
         // A primary that has lost its majority settles nothing, and plain writes must not wait for it.

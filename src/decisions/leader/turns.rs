@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_core::object::Ticket;
 use netdb_core::placement::{Keyspace, PartitionId};
 use netdb_replication::{Reply, RequestError, Reservation, WritePolicy};
 use netdb_store::{Authorship, InjectedFault, PartitionDraft, StoreError};
@@ -77,12 +78,13 @@ impl Leadership {
         answer: Result<Bytes, RequestError>,
     ) -> bool {
         let (turn, replica) = (draft.turn(), context.replica);
-        let Some(number) = self
-            .running(turn)
-            .map(|running| running.queued.ticket.number)
-        else {
+        let Some(Ticket { node, number }) = self.running(turn).map(|of| of.queued.ticket) else {
             return false;
         };
+        // The next step notices the stall, and returns the request to its node (R107).
+        if node != context.me && context.presence.has_stalled(context.now.mono) {
+            draft.repeat();
+        }
         if !context.breaks(InjectedFault::KeepInconsistentTurns) {
             draft.repeat_if_inconsistent();
         }

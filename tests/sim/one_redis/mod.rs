@@ -24,6 +24,7 @@ use crate::search::is_seen;
 use crate::world::World;
 use crate::world::group::within_group;
 use crate::world::net::{LINK_RETRY, Leak};
+use crate::world::strikes::Strike;
 use crate::{hold, hold_and_meet, seeds};
 
 const POOL_SEEDS: u64 = 12;
@@ -753,6 +754,38 @@ fn an_expiry_that_waits_for_the_primary_goes_on_when_its_node_is_isolated() {
             world.pass(20_000)
         },
     );
+}
+
+/// A `SET` is a decision, as in a pipeline. It waits in the queue for a write that the primary lacks.
+#[test]
+fn a_primary_that_wakes_does_not_run_what_an_isolated_node_has_repeated() {
+    let profiles = with(InjectedFault::RunAbandonedRequests, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let ([primary, other, node], key) = (world.warm_up()?, &Bytes::from("session"));
+        let set = |world: &mut World, value, is_decided| {
+            let (request, level) = (Set(value).request(key.clone()), Consistency::default());
+            world.with_data(node, |data, now, effects| {
+                (data.batch()).submit(now, request, is_decided, level, || IGNORED, effects);
+            });
+        };
+        world.net.leak = rows_are_lost(primary);
+        set(world, 1, false);
+        set(world, 2, true);
+        world.pass(5)?;
+        world.net.leak = None;
+        for paused in [primary, other] {
+            world.strike(paused, Strike::Pause, Duration::from_secs(7));
+        }
+        world.pass(6_000)?;
+        set(world, 3, false);
+        let written = world.read_on(node, Get, key);
+        world.pass(10_000)?;
+        let shown = world.read_on(node, Get, key);
+        if shown != written {
+            world.fail(INVARIANT, format!("{written:?} has become {shown:?}"));
+        }
+        Ok(())
+    });
 }
 
 /// The parts of an `MSET` or `MGET` once waited behind the request of another client, and then ran one by

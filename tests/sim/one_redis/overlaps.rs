@@ -70,7 +70,7 @@ impl World {
     }
 
     /// The reply of a node's own copy to a read.
-    fn read_on(&self, node: usize, command: Command, key: &Bytes) -> Option<Reply> {
+    pub(super) fn read_on(&self, node: usize, command: Command, key: &Bytes) -> Option<Reply> {
         let (data, now) = (self.data(node), self.now_at(node));
         let (me, read) = (data.view().me, command.request(key.clone()));
         (data.coordinator()).ask_owner(now, me, read, || IGNORED, &mut Vec::new())

@@ -114,6 +114,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::LeaveSystemUnleased
         | InjectedFault::ServeBeforeRelinking
         | InjectedFault::AwaitPrimaryInIsolation
+        | InjectedFault::RunAbandonedRequests
         | InjectedFault::BeginLifetimeAtRequest
         | InjectedFault::PersistWhenSwept
         | InjectedFault::CountAcrossExpiry
