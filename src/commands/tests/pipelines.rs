@@ -66,6 +66,20 @@ async fn plain_writes_behind_a_program_are_coalesced() {
 }
 
 #[tokio::test]
+async fn a_write_of_places_or_fields_with_a_condition_begins_a_run() {
+    for write in [
+        "GEOADD g CH NX 1 1 a",
+        "HSETEX h FNX FIELDS 1 f v",
+        "HSETEX h FIELDS 1 f v KEEPTTL",
+    ] {
+        expect_runs(&format!("{write}\nINCR n\n"), &[2], ":1\r\n:1\r\n").await;
+    }
+    for write in ["GEOADD g 1 1 nx", "HSETEX h FIELDS 1 fnx fxx"] {
+        expect_runs(&format!("{write}\nINCR n\n"), &[1], ":1\r\n:1\r\n").await;
+    }
+}
+
+#[tokio::test]
 async fn short_writes_behind_a_command_that_may_take_more_steps_share_one_turn() {
     let lines = "INCR n\nLPOP q 2\nINCR n\nRENAME n m\nINCR k\nSET n 5\nLTRIM q 1 0\nMGET n m\n";
     let replies = ":1\r\n*2\r\n$1\r\na\r\n$1\r\nb\r\n:2\r\n+OK\r\n\

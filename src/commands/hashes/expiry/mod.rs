@@ -146,11 +146,7 @@ fn hsetex_pipelining(args: &Args) -> Pipelining {
     };
     let count = positive(args, fields + 1, NO_FIELDS).map_or(0, |count| count.min(args.len()));
     let mut options = (2..fields).chain(fields + 2 + 2 * count..args.len());
-    if options.any(|at| {
-        ["fnx", "fxx", "keepttl"]
-            .iter()
-            .any(|word| args.is(at, word))
-    }) {
+    if options.any(|at| args.is(at, "fnx") || args.is(at, "fxx") || args.is(at, "keepttl")) {
         unless_long(args, Pipelining::Short)
     } else {
         Pipelining::PLAIN
