@@ -386,41 +386,72 @@ impl ReplyWaiter {
 }
 
 /// What follows a pending decision: its own further steps, or a later command.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sequel {
     Steps,
     Command,
 }
 
+impl Sequel {
+    /// Makes this sequel the `choice`, unless the other one came first. Returns whether it is the choice.
+    fn choose(self, choice: &OnceLock<Self>) -> bool {
+        *choice.get_or_init(|| self) == self
+    }
+}
+
 /// The last pending decision of a client that may have to run in several steps, because the primary
 /// cannot make it atomically. The steps would take effect after a later command of the pipeline, so
 /// either the steps or that command may begin: whichever asks first.
+///
+/// An isolated node repeats a *run* of decisions such as `MSET`s in their order. So all decisions of the run
+/// share a second choice, between that repeat and a later command of another kind.
 #[derive(Debug, Default)]
-pub struct LastDecision(Mutex<Weak<OnceLock<Sequel>>>);
+pub struct LastDecision(Mutex<Sequels<Weak<OnceLock<Sequel>>>>);
 
 /// The right of a pending decision to run in several steps. It lapses when a later command begins.
 #[derive(Debug)]
-pub struct StepsPermit(Arc<OnceLock<Sequel>>);
+pub struct StepsPermit(Sequels<Arc<OnceLock<Sequel>>>);
+
+#[derive(Debug, Default)]
+struct Sequels<T> {
+    of_decision: T,
+    of_run: T,
+}
 
 impl LastDecision {
     /// Notes that a decision has begun which may need several steps.
     pub fn begin(&self) -> StepsPermit {
-        let sequel = Arc::default();
-        *self.0.lock() = Arc::downgrade(&sequel);
-        StepsPermit(sequel)
+        let mut last = self.0.lock();
+        let open_run = last.of_run.upgrade().filter(|run| run.get().is_none());
+        let (of_decision, of_run) = (Arc::default(), open_run.unwrap_or_default());
+        (last.of_decision, last.of_run) = (Arc::downgrade(&of_decision), Arc::downgrade(&of_run));
+        StepsPermit(Sequels {
+            of_decision,
+            of_run,
+        })
     }
 
-    /// Whether a later command may begin. If so, the decision takes no steps.
-    pub fn follow(&self) -> bool {
-        let sequel = self.0.lock().upgrade();
-        sequel.is_none_or(|sequel| *sequel.get_or_init(|| Sequel::Command) == Sequel::Command)
+    /// Whether a later command may begin. If so, the decision takes no steps, and its run is not repeated
+    /// unless the command `is_repeatable` too.
+    pub fn follow(&self, is_repeatable: bool) -> bool {
+        let last = self.0.lock();
+        let (own, run) = (last.of_decision.upgrade(), last.of_run.upgrade());
+        own.is_none_or(|own| Sequel::Command.choose(&own))
+            && run.is_none_or(|run| {
+                is_repeatable && run.get().is_none() || Sequel::Command.choose(&run)
+            })
     }
 }
 
 impl StepsPermit {
     /// Whether the steps may begin. If so, no command follows until the permit is dropped.
     pub fn claim(&self) -> bool {
-        *self.0.get_or_init(|| Sequel::Steps) == Sequel::Steps
+        Sequel::Steps.choose(&self.0.of_decision)
+    }
+
+    /// Whether an isolated node may repeat the decision, because it repeats all later ones too.
+    pub fn claim_repeat(&self) -> bool {
+        Sequel::Steps.choose(&self.0.of_run)
     }
 }
 
@@ -582,14 +613,31 @@ mod tests {
     }
 
     #[test]
+    fn a_run_is_repeated_only_if_no_other_command_follows_it() {
+        for has_other in [false, true] {
+            let last = LastDecision::default();
+            let first = last.begin();
+            assert!(last.follow(true));
+            let second = last.begin();
+            assert!(!has_other || last.follow(false));
+            assert!(!first.claim(), "steps would come after the second");
+            assert_eq!(
+                [first.claim_repeat(), second.claim_repeat()],
+                [!has_other; 2]
+            );
+            assert_eq!([last.follow(true), last.follow(false)], [has_other; 2]);
+        }
+    }
+
+    #[test]
     fn a_decision_takes_steps_or_is_followed() {
         let last = LastDecision::default();
         let followed = last.begin();
-        assert!(last.follow() && !followed.claim());
+        assert!(last.follow(false) && !followed.claim());
         let in_steps = last.begin();
-        assert!(in_steps.claim() && !last.follow());
+        assert!(in_steps.claim() && !last.follow(false));
         drop(in_steps);
-        assert!(last.follow());
+        assert!(last.follow(false));
     }
 
     #[test]

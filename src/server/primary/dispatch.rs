@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_node::request::StreamWait;
+use netdb_runtime::StepsPermit;
 use tokio::time::Instant;
 
 use super::blocking::{Attempt, block, check_awaited};
@@ -67,16 +68,13 @@ pub(crate) fn attempt(
     let shared = Arc::clone(context.shared);
     let cache = context.session.filled_cache().cloned();
     let work = async move {
-        let is_isolated = |error: &_| {
-            node.as_ref()
-                .is_some_and(|node| is_by_isolation(node, error))
+        let may_run_here = |error: &_, permit: &StepsPermit| match &node {
+            Some(node) if is_by_isolation(node, error) => permit.claim_repeat(),
+            _ => may_work_in_steps(error) && permit.claim(),
         };
         match (ran.await, in_steps) {
             (Ok(answer), _) => answer.of_command(&shared, cache.as_ref()),
-            // An isolated node needs no permit, because no later decision can succeed there.
-            (Err(error), Some((call, permit)))
-                if permit.claim() && may_work_in_steps(&error) || is_isolated(&error) =>
-            {
+            (Err(error), Some((call, permit))) if may_run_here(&error, &permit) => {
                 call.run_here().await
             }
             (Err(error), _) => Err(error.into()),

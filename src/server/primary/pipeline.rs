@@ -393,16 +393,17 @@ impl DecisionPipeline {
             let sends_nothing = is_queued || row.name == "multi";
             return takes_followers
                 && !are_events_told
-                && (sends_nothing || session.causal_session.last_decision().follow());
+                && (sends_nothing || session.causal_session.last_decision().follow(false));
         }
         // `add` opens the pipeline again when the call has begun.
         self.last = None;
         let shares_group = |call: &PipelinedCall| last.shares_group(context, *call);
         let follows = |call: &PipelinedCall| {
             let is_alike = (call.name, call.is_program) == (last.name, last.is_program);
+            let is_repeatable = call.is_program && row.is_repeatable(args);
             shares_group(call)
                 && (!are_events_told || is_alike)
-                && context.session.causal_session.last_decision().follow()
+                && (context.session.causal_session.last_decision()).follow(is_repeatable)
         };
         // The probe for a new key must see the decisions before it.
         let mut call = (takes_followers && !context.events().has(Events::NEW))
