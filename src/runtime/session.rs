@@ -403,8 +403,9 @@ impl Sequel {
 /// cannot make it atomically. The steps would take effect after a later command of the pipeline, so
 /// either the steps or that command may begin: whichever asks first.
 ///
-/// An isolated node repeats a *run* of decisions such as `MSET`s in their order. So all decisions of the run
-/// share a second choice, between that repeat and a later command of another kind.
+/// A node that becomes isolated repeats a *run* of pending `MSET`s as plain writes. Those writes would take
+/// effect after a later decision such as `INCR`, so again either may begin: the repeat of the whole run, or
+/// that decision.
 #[derive(Debug, Default)]
 pub struct LastDecision(Mutex<Sequels<Weak<OnceLock<Sequel>>>>);
 
@@ -449,7 +450,7 @@ impl StepsPermit {
         Sequel::Steps.choose(&self.0.of_decision)
     }
 
-    /// Whether an isolated node may repeat the decision, because it repeats all later ones too.
+    /// Whether an isolated node may repeat the decision: only repeatable commands have followed it.
     pub fn claim_repeat(&self) -> bool {
         Sequel::Steps.choose(&self.0.of_run)
     }

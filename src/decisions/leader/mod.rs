@@ -280,15 +280,16 @@ impl Leadership {
     /// Forgets which writes the nodes that are gone were told of: those messages may have been lost
     /// with their links.
     ///
-    /// Also returns the requests of those nodes, and after a stall the requests of all other nodes (R107). Such a
-    /// node may have become isolated, and have made the writes itself. A late run would undo its next writes.
+    /// Also sends the unfinished requests of those nodes back, and after a stall those of all other nodes (R107).
+    /// An asking node may have become isolated, and have made the writes itself. A late run on the primary would
+    /// undo the writes that the asking node has acknowledged since.
     pub(crate) fn forget(&mut self, context: &StepContext<'_>, changes: &PeerChanges) {
         self.told.forget(&changes.gone);
         let may_have_gone_on = |node: NodeId| {
             (changes.gone.contains(&node) || changes.has_stalled && node != context.me)
                 && !context.breaks(InjectedFault::RunAbandonedRequests)
         };
-        // Later requests of the same round must not overtake the returned ones.
+        // No message continues from this number, so later requests cannot overtake the returned ones.
         for (_, (_, last)) in (self.arrived.iter_mut()).filter(|(node, _)| may_have_gone_on(**node))
         {
             *last = u64::MAX;
@@ -332,7 +333,7 @@ impl Leadership {
         if !can_store && !mandate.is_leaving {
             self.refuse_unstorable(context);
         }
-        // After a turn, this runs without a step. Only a step acts on a stall.
+        // The end of a turn leads here too, perhaps before a step has noticed a stall and emptied the queue.
         let may_decide = is_ready && !is_stuck && !context.presence.has_stalled(context.now.mono);
         if may_decide && can_store && !mandate.is_leaving && mandate.goes_on {
             self.decide(context, raft);

@@ -81,7 +81,7 @@ impl Leadership {
         let Some(Ticket { node, number }) = self.running(turn).map(|of| of.queued.ticket) else {
             return false;
         };
-        // The next step notices the stall, and returns the request to its node (R107).
+        // A turn that ends after a stall must not take effect. The next step sends its request back (R107).
         if node != context.me && context.presence.has_stalled(context.now.mono) {
             draft.repeat();
         }

@@ -45,9 +45,9 @@ pub(crate) fn silence_max(round_trip: Duration) -> Duration {
     SILENCE_MAX + round_trip * SILENCE_TRIPS
 }
 
-/// Whether a peer that was last `heard` then has been silent for too long. If the silence would become too
-/// long before the next `beat`, the beat moves to that moment. A link that closed up to a beat later would
-/// outlast the default timeout of the writes that wait for its peer.
+/// Whether `silence_max` has passed since a peer was last `heard`. If it will pass before the next `beat`, the
+/// beat moves to that moment. Otherwise the link could close only after the writes that wait for the peer have
+/// timed out.
 pub(crate) fn is_silent(beat: &mut Interval, heard: Instant, silence_max: Duration) -> bool {
     let (now, due) = (Instant::now(), heard + silence_max);
     if now < due && due < now + BEAT {
