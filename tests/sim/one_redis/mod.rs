@@ -762,22 +762,16 @@ fn a_primary_that_wakes_does_not_run_what_an_isolated_node_has_repeated() {
     let profiles = with(InjectedFault::RunAbandonedRequests, quiet());
     notices(INVARIANT, profiles, |world| {
         let ([primary, other, node], key) = (world.warm_up()?, &Bytes::from("session"));
-        let set = |world: &mut World, value, is_decided| {
-            let (request, level) = (Set(value).request(key.clone()), Consistency::default());
-            world.with_data(node, |data, now, effects| {
-                (data.batch()).submit(now, request, is_decided, level, || IGNORED, effects);
-            });
-        };
         world.net.leak = rows_are_lost(primary);
-        set(world, 1, false);
-        set(world, 2, true);
+        world.begin_as(node, Set(1), key, false);
+        world.begin_as(node, Set(2), key, true);
         world.pass(5)?;
         world.net.leak = None;
         for paused in [primary, other] {
             world.strike(paused, Strike::Pause, Duration::from_secs(7));
         }
         world.pass(6_000)?;
-        set(world, 3, false);
+        world.begin_as(node, Set(3), key, false);
         let written = world.read_on(node, Get, key);
         world.pass(10_000)?;
         let shown = world.read_on(node, Get, key);

@@ -62,9 +62,19 @@ impl World {
 
     /// Begins a command whose reply nobody reads.
     fn begin_on(&mut self, node: usize, command: Command, key: &Bytes) {
+        self.begin_as(node, command, key, matches!(command, Incr | PushInScript));
+    }
+
+    /// Like `begin_on`. With `is_decided`, the primary runs the command even if it is a plain write.
+    pub(super) fn begin_as(
+        &mut self,
+        node: usize,
+        command: Command,
+        key: &Bytes,
+        is_decided: bool,
+    ) {
         self.with_data(node, |data, now, effects| {
             let (request, level) = (command.request(key.clone()), Consistency::default());
-            let is_decided = matches!(command, Incr | PushInScript);
             (data.batch()).submit(now, request, is_decided, level, || IGNORED, effects);
         });
     }
