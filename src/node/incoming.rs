@@ -81,13 +81,13 @@ impl IncomingRows {
         }
         let has_others = |push: &Push| push.versions.dots().any(|of| of.actor != push.dot.actor);
         if pushes.iter().any(|one| has_others(&one.push)) {
-            for ReceivedPush { id, push, review } in std::mem::take(pushes) {
-                let rows = EarlyRows::Push(id, Arc::unwrap_or_clone(push), durability);
+            for one in std::mem::take(pushes) {
+                let rows = EarlyRows::Push(one.id, Arc::unwrap_or_clone(one.push), durability);
                 if self.is_ahead_of_log(&rows) || self.would_tear(&rows) {
                     self.receive_rows(call, from, rows);
-                } else if let EarlyRows::Push(id, push, _) = rows {
+                } else if let EarlyRows::Push(_, push, _) = rows {
                     let push = push.into();
-                    pushes.push(ReceivedPush { id, push, review });
+                    pushes.push(ReceivedPush { push, ..one });
                 }
             }
         }
@@ -154,8 +154,13 @@ impl IncomingRows {
         let _fetch = (self.may_split_bundle(&rows)).then(|| parts.begin_fetch(rows.partition()));
         match rows {
             EarlyRows::Push(id, push, durability) => {
-                let (partition, push, review) = (push.partition, push.into(), Review::None);
-                let pushes = &mut vec![ReceivedPush { id, push, review }];
+                let partition = push.partition;
+                let pushes = &mut vec![ReceivedPush {
+                    id,
+                    push: push.into(),
+                    review: Review::None,
+                    above_gaps: None,
+                }];
                 self.take_pushes(call, from, partition, durability, pushes);
                 self.flush_pushes(call);
             }

@@ -334,9 +334,9 @@ impl Node {
                 durability,
             } = message
             {
-                let (of, mut pushes) = (Some((deletion.partition, durability)), Vec::new());
+                let (of, mut pushes) = ((deletion.partition, durability), Vec::new());
                 while is_bundle
-                    && let Some(next) = messages.next_if(|next| pushed_to(next, has_regions) == of)
+                    && let Some(next) = messages.next_if(|next| continues(of, next, has_regions))
                 {
                     ReceivedPush::add(next, &mut pushes);
                 }
@@ -364,8 +364,7 @@ impl Node {
             pushes.clear();
             ReceivedPush::add(message, &mut pushes);
             while (is_bundle || pushes.len() < TOGETHER_MAX)
-                && let Some(next) =
-                    messages.next_if(|next| pushed_to(next, has_regions) == Some(of))
+                && let Some(next) = messages.next_if(|next| continues(of, next, has_regions))
             {
                 ReceivedPush::add(next, &mut pushes);
             }
@@ -423,6 +422,8 @@ impl Node {
             PeerMessage::Push { .. } | PeerMessage::RangeDelete { .. } => {
                 invariant!(false, "`receive_each` takes the writes")
             }
+            // The push of these dots was too long for a bundle, and so does not wait.
+            PeerMessage::AboveGaps(_) => {}
             PeerMessage::Bundle(parts) => self.receive_bundle(call, from, parts),
             PeerMessage::Pushed(question, correction) => {
                 coordinator.push_confirmed(call, from, question, correction)
@@ -753,17 +754,19 @@ fn is_on_duty(now: Now, view: &View) -> bool {
 /// The partition and durability of a push, or of a bundle whose pushes can be applied with those beside
 /// it. With regions a bundle stays apart, because further bundles may follow from it.
 fn pushed_to(message: &PeerMessage, has_regions: bool) -> Option<(PartitionId, Durability)> {
-    let of_part = |part: &PeerMessage| match part {
+    match message {
         PeerMessage::Push {
             push, durability, ..
         } => Some((push.partition, *durability)),
-        _ => None,
-    };
-    match message {
         PeerMessage::Bundle(parts) if !has_regions => {
-            let first = parts.first().and_then(of_part);
-            first.filter(|_| parts.iter().all(|part| of_part(part) == first))
+            let first = pushed_to(parts.first()?, has_regions);
+            first.filter(|of| parts.iter().all(|part| continues(*of, part, has_regions)))
         }
-        message => of_part(message),
+        _ => None,
     }
+}
+
+/// Whether a message belongs to the pushes before it, which have this partition and durability.
+fn continues(of: (PartitionId, Durability), message: &PeerMessage, has_regions: bool) -> bool {
+    matches!(message, PeerMessage::AboveGaps(_)) || pushed_to(message, has_regions) == Some(of)
 }

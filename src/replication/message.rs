@@ -218,6 +218,9 @@ pub enum PeerMessage {
     Withdrawn(ForwardId),
     /// Like [`PeerMessage::Await`], but the receiver confirms only when its disk has the writes.
     AwaitOnDisk(QuestionId, Arc<DotSet>),
+    /// In a bundle: the [last dots above gaps](Clock::tops_above_gaps) that the writer of the push before
+    /// this part had seen (PROTOCOL R70).
+    AboveGaps(Arc<DotSet>),
 }
 
 /// Refuses a bundle within a bundle, because deep nesting would overflow the stack of the decoder.

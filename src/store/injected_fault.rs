@@ -276,4 +276,6 @@ pub enum InjectedFault {
     LeadFromBehind,
     /// N142: a primary runs requests whose node may have become isolated since it sent them (R107).
     RunAbandonedRequests,
+    /// N143: a push names only the writes that its writer has seen without a gap (R70).
+    StopAtGaps,
 }

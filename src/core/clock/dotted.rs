@@ -267,6 +267,15 @@ impl Clock {
         holed.map(|(actor, entry)| (*actor, entry))
     }
 
+    /// The last dot of each entry that has holes; none if no entry has. A context leaves these dots out.
+    pub fn tops_above_gaps(&self) -> Option<DotSet> {
+        let tops = self.holed().map(|(actor, entry)| Dot {
+            actor,
+            n: entry.top(),
+        });
+        (self.runs > 0).then(|| tops.collect())
+    }
+
     /// Number of actors.
     pub fn len(&self) -> usize {
         self.entries.len() + self.settled.len()

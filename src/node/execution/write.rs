@@ -1,12 +1,14 @@
 //! Commits the writes of a request, and pushes them.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use netdb_core::clock::{Dot, NodeId};
 use netdb_core::object::{end_row, value_row};
 use netdb_replication::{Call, ELEMENTS_MAX, Effect, Reply, RequestError};
 use netdb_store::engine::long_bytes;
 use netdb_store::exchange::{NameRange, Push};
-use netdb_store::{KnownRow, Place, StoreError, Write, Writer};
+use netdb_store::{InjectedFault, KnownRow, Place, StoreError, Write, Writer};
 
 use super::{Executor, Target};
 use crate::collections::clear::{Writes, beside_value, cleared};
@@ -170,6 +172,8 @@ impl Executor<'_> {
         }
         let bytes = bytes.saturating_add(task.range.as_ref().map_or(0, |range| range.needs.bytes));
         let needs = task.needs(bytes, copy.rows().is_behind());
+        let tops = copy.clock().tops_above_gaps();
+        task.above_gaps = (tops.filter(|_| !copy.breaks(InjectedFault::StopAtGaps))).map(Arc::new);
         Ok(waits.quorums.replicate(task, pushes, places, needs, done))
     }
 

@@ -6,12 +6,11 @@
 
 use std::time::Duration;
 
-use netdb_core::clock::{ActorId, Clock};
+use netdb_core::clock::{ActorId, Clock, Dot};
 use netdb_core::machine::Instant;
 use netdb_core::object::Name;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Review, View};
-use netdb_store::exchange::Push;
 
 use super::push_batch::{PushBatch, ReceivedPush};
 
@@ -91,8 +90,13 @@ impl CausalBuffer {
 /// How many of a peer's pushes, from the first one on, follow only writes that the copy has.
 fn count_ready(view: &View, clock: &Clock, pushes: &[ReceivedPush]) -> usize {
     let lacks = |actor: ActorId, n| clock.base(actor) < n && view.gets_pushes_of(actor.node);
-    let has_others = |push: &Push| {
+    let has_others = |ReceivedPush {
+                          push, above_gaps, ..
+                      }: &ReceivedPush| {
+        let mut tops = above_gaps.iter().flat_map(|tops| tops.runs());
         !(push.context.iter()).any(|(actor, n)| actor != push.dot.actor && lacks(actor, n))
+            // A gap may be for good, so only the dot itself is awaited.
+            && tops.all(|(actor, _, n)| clock.contains(Dot { actor, n }) || !view.gets_pushes_of(actor.node))
     };
     let in_a_row = pushes
         .chunk_by(|one, next| next.push.dot.n.wrapping_sub(one.push.dot.n) <= 1)
@@ -102,7 +106,7 @@ fn count_ready(view: &View, clock: &Clock, pushes: &[ReceivedPush]) -> usize {
             if !lacks(first.push.dot.actor, first.push.dot.n.saturating_sub(1)) =>
         {
             let requests = run.chunk_by(are_of_one_deletion);
-            let ready = requests.take_while(|own| own.iter().all(|one| has_others(&one.push)));
+            let ready = requests.take_while(|own| own.iter().all(has_others));
             ready.map(<[_]>::len).sum()
         }
         _ => 0,

@@ -109,7 +109,8 @@ impl OwnRange {
 /// waits, and shares its value with the partition's row.
 #[derive(Clone, Debug)]
 pub(crate) enum KeptWrite {
-    Push(Arc<Push>, Durability, Review),
+    /// The dots are the writer's last ones above the gaps of its clock.
+    Push(Arc<Push>, Durability, Review, Option<Arc<DotSet>>),
     Range(Arc<RangeDelete>, Durability),
     /// Writes that reach the owners by other ways.
     Dots(QuestionId, Arc<DotSet>, Durability),
@@ -120,7 +121,7 @@ impl KeptWrite {
     /// other shards, so the replica is asked to fetch such a write: reads then wait for all parts.
     pub(super) fn message_again(&self, id: u64, may_be_withdrawn: bool) -> PeerMessage {
         match self {
-            Self::Push(push, durability, _)
+            Self::Push(push, durability, ..)
                 if (push.versions.get(push.dot)).is_some_and(|own| own.hlc.is_of_bundle()) =>
             {
                 let (partition, asker) = (push.partition, push.dot.actor);
@@ -137,10 +138,10 @@ impl KeptWrite {
                 .message(id)
             }
             // Another owner may have answered the request, so later writes must not lose to it (R86).
-            Self::Push(push, durability, review)
+            Self::Push(push, durability, review, _)
                 if may_be_withdrawn && !matches!(review, Review::Repeat(_)) =>
             {
-                Self::Push(push.clone(), *durability, Review::None).message(id)
+                Self::Push(push.clone(), *durability, Review::None, None).message(id)
             }
             _ => self.message(id),
         }
@@ -149,12 +150,18 @@ impl KeptWrite {
     /// The message that asks a replica to apply the write and to confirm `id`.
     pub(crate) fn message(&self, id: u64) -> PeerMessage {
         match self.clone() {
-            Self::Push(push, durability, review) => PeerMessage::Push {
-                id,
-                push,
-                durability,
-                review,
-            },
+            Self::Push(push, durability, review, above_gaps) => {
+                let push = PeerMessage::Push {
+                    id,
+                    push,
+                    durability,
+                    review,
+                };
+                match above_gaps {
+                    Some(tops) => PeerMessage::Bundle(vec![push, PeerMessage::AboveGaps(tops)]),
+                    None => push,
+                }
+            }
             Self::Range(deletion, durability) => PeerMessage::RangeDelete {
                 id,
                 deletion,
@@ -313,7 +320,7 @@ pub(super) fn is_visible(
             return false;
         }
     }
-    if let Some(KeptWrite::Push(.., review)) = &write.kept {
+    if let Some(KeptWrite::Push(.., review, _)) = &write.kept {
         let is_awaited = |id: &NodeId| *id != view.me && !wait.has_answer_of(*id);
         // Even a referee that is excused orders the write, as long as it answers in time.
         // The link to the primary may be down only while a stream is replaced.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use netdb_core::clock::NodeId;
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Durability, PeerMessage, Review};
 use netdb_store::exchange::Push;
@@ -12,6 +12,8 @@ pub(crate) struct ReceivedPush {
     pub(crate) id: u64,
     pub(crate) push: Arc<Push>,
     pub(crate) review: Review,
+    /// Writes that the writer had seen, and that the context of the push cannot name.
+    pub(crate) above_gaps: Option<Arc<DotSet>>,
 }
 
 impl ReceivedPush {
@@ -20,7 +22,15 @@ impl ReceivedPush {
         match message {
             PeerMessage::Push {
                 id, push, review, ..
-            } => list.push(Self { id, push, review }),
+            } => list.push(Self {
+                id,
+                push,
+                review,
+                above_gaps: None,
+            }),
+            PeerMessage::AboveGaps(tops) if let Some(last) = list.last_mut() => {
+                last.above_gaps = Some(tops)
+            }
             PeerMessage::Bundle(parts) => parts.into_iter().for_each(|part| Self::add(part, list)),
             _ => {}
         }

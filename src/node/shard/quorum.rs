@@ -369,7 +369,7 @@ impl Quorums {
             let (review, counted) = (reviews.review(at, &push), reviews.counted(at, &push));
             let (id, kept) = self.spread(task, push, review);
             let referee = referee.filter(|_| review != Review::None);
-            if let Some(KeptWrite::Push(push, durability, _)) =
+            if let Some(KeptWrite::Push(push, durability, ..)) =
                 kept.as_ref().filter(|_| referee == Some(view.me))
             {
                 let writer = WaitingWriter::of(push, view.me, id, *durability);
@@ -675,7 +675,9 @@ impl Quorums {
             return (id, None);
         }
         let (push, group) = (Arc::new(push), group.at(task.consistency.write));
-        let kept = KeptWrite::Push(push.clone(), durability, review);
+        // The referee takes a writer's pushes in their order, so the first one waits for all.
+        let above_gaps = task.above_gaps.take_if(|_| review != Review::None);
+        let kept = KeptWrite::Push(push.clone(), durability, review, above_gaps);
         for peer in &group.pushed {
             task.call.send(*peer, kept.message(id));
         }

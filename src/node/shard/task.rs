@@ -1,6 +1,8 @@
 //! A client's request on its way through a node.
 
-use netdb_core::clock::NodeId;
+use std::sync::Arc;
+
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
@@ -50,6 +52,8 @@ pub(crate) struct Task<'a> {
     pub(crate) leaves_rows: bool,
     /// The range that the request has deleted, which leaves with its pushes.
     pub(crate) range: Option<Box<OwnRange>>,
+    /// The copy's last dots above the gaps of its clock, which leave with the first push (R70).
+    pub(crate) above_gaps: Option<Arc<DotSet>>,
     /// Whether other owners were asked in vain.
     pub(crate) was_forwarded: bool,
     /// Whether the request is part of a bundle of a client of this node. That client's earlier requests
@@ -84,6 +88,7 @@ impl<'a> Task<'a> {
             is_deletion: false,
             leaves_rows: false,
             range: None,
+            above_gaps: None,
             was_forwarded: false,
             may_overtake: false,
             withdrawn: None,

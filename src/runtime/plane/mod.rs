@@ -385,7 +385,10 @@ fn has_several_keys(message: &PeerMessage) -> bool {
         PeerMessage::Forward(forward) => matches!(forward.request, Request::Each { .. }),
         PeerMessage::Bundle(parts) => {
             let first = parts.first().and_then(pushed_key);
-            first.is_none() || parts.iter().any(|part| pushed_key(part) != first)
+            let mut keyed = parts
+                .iter()
+                .filter(|part| !matches!(part, PeerMessage::AboveGaps(_)));
+            first.is_none() || keyed.any(|part| pushed_key(part) != first)
         }
         _ => false,
     }

@@ -373,6 +373,29 @@ fn the_referee_must_take_a_write_after_those_that_it_replaces() {
 }
 
 #[test]
+fn the_referee_must_take_a_write_after_those_that_its_writer_has_seen_above_a_gap() {
+    let profiles = with(InjectedFault::StopAtGaps, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let ([primary, deleter, adder], key) = (world.warm_up()?, &Bytes::from("jobs"));
+        world.begin_on(deleter, Push, key);
+        world.pass(50)?;
+        world.net.leak = rows_are_lost(adder);
+        world.begin_on(deleter, Push, key);
+        world.pass(5)?;
+        world.net.leak = None;
+        world.net.late_pushes_to = Some((primary, Duration::from_millis(50)));
+        world.begin_on(deleter, Del, key);
+        world.pass(5)?;
+        world.net.late_pushes_to = None;
+        world.begin_on(adder, Add, key);
+        let written = world.read_on(adder, IsMember, key);
+        assert_eq!(written, Some(Reply::Number(1)));
+        world.pass(2_000)?;
+        world.demand(INVARIANT, world.read_on(adder, IsMember, key) == written)
+    });
+}
+
+#[test]
 fn a_write_must_wait_for_the_running_script_that_names_its_key() {
     let (calls, lag) = ([(0, PushInScript), (1, Push)], Duration::from_micros(15));
     notices_in_rounds(InjectedFault::JudgeBesideDecision, Push, &calls, lag);

@@ -82,6 +82,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::StampByWallClock
         | InjectedFault::ReviewBundles
         | InjectedFault::RefereeByArrival
+        | InjectedFault::StopAtGaps
         | InjectedFault::JudgeBesideDecision
         | InjectedFault::CountLosers
         | InjectedFault::KeepInconsistentTurns
