@@ -65,21 +65,32 @@ impl CausalBuffer {
         id: PartitionId,
         clock: &Clock,
     ) -> Option<PushBatch> {
-        let mut of_copy = (self.0.iter_mut().enumerate()).filter(|(_, of)| of.1.partition == id);
-        let (at, ready, batch) = of_copy.find_map(|(at, (_, batch))| {
+        let mut of_copy = (self.0.iter().enumerate()).filter(|(_, of)| of.1.partition == id);
+        let (at, ready) = of_copy.find_map(|(at, (_, batch))| {
             let ready = count_ready(view, clock, &batch.pushes);
-            (ready > 0).then_some((at, ready, batch))
+            (ready > 0).then_some((at, ready))
         })?;
-        if ready == batch.pushes.len() {
-            return Some(self.0.remove(at).1);
-        }
-        let pushes = batch.pushes.drain(..ready).collect();
-        Some(PushBatch { pushes, ..*batch })
+        Some(self.take(at, ready))
     }
 
-    /// Takes the oldest batch, if that has waited for too long.
+    /// If a batch has waited for too long, takes the earliest waiting pushes of its writer. Those may have
+    /// arrived after that batch.
     pub(crate) fn take_late(&mut self, now: Instant) -> Option<PushBatch> {
-        (self.deadline()? <= now).then(|| self.0.remove(0).1)
+        let (_, late) = self.0.first().filter(|_| self.deadline() <= Some(now))?;
+        let (at, earliest) = (self.0.iter().map(|(_, batch)| batch).enumerate())
+            .filter(|(_, of)| (of.from, of.partition) == (late.from, late.partition))
+            .min_by_key(|(_, of)| of.pushes.first().map(|one| one.push.dot))?;
+        Some(self.take(at, first_in_a_row(&earliest.pushes).len()))
+    }
+
+    /// Takes the first `count` pushes of the batch at an index.
+    fn take(&mut self, at: usize, count: usize) -> PushBatch {
+        let (_, batch) = &mut self.0[at];
+        if count == batch.pushes.len() {
+            return self.0.remove(at).1;
+        }
+        let pushes = batch.pushes.drain(..count).collect();
+        PushBatch { pushes, ..*batch }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -98,19 +109,20 @@ fn count_ready(view: &View, clock: &Clock, pushes: &[ReceivedPush]) -> usize {
             // A gap may be for good, so only the dot itself is awaited.
             && tops.all(|(actor, _, n)| clock.contains(Dot { actor, n }) || !view.gets_pushes_of(actor.node))
     };
-    let in_a_row = pushes
-        .chunk_by(|one, next| next.push.dot.n.wrapping_sub(one.push.dot.n) <= 1)
-        .next();
-    match in_a_row {
-        Some(run @ [first, ..])
-            if !lacks(first.push.dot.actor, first.push.dot.n.saturating_sub(1)) =>
-        {
+    match first_in_a_row(pushes) {
+        run @ [first, ..] if !lacks(first.push.dot.actor, first.push.dot.n.saturating_sub(1)) => {
             let requests = run.chunk_by(are_of_one_deletion);
             let ready = requests.take_while(|own| own.iter().all(has_others));
             ready.map(<[_]>::len).sum()
         }
         _ => 0,
     }
+}
+
+/// The pushes before the first gap between their dots.
+fn first_in_a_row(pushes: &[ReceivedPush]) -> &[ReceivedPush] {
+    let mut runs = pushes.chunk_by(|one, next| next.push.dot.n.wrapping_sub(one.push.dot.n) <= 1);
+    runs.next().unwrap_or_default()
 }
 
 /// Whether two neighbouring pushes delete one collection. The pushes of other requests all have the same
