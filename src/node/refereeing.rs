@@ -109,7 +109,7 @@ impl<'a> Refereeing<'a> {
             // what its writer has seen.
             let is_contested = matches!(review, Review::Length | Review::DeletionEnd)
                 || of_row == PushArrival::Overlapping
-                || unseen.as_ref().is_none_or(|of| of.contains(&key[..]));
+                || unseen.as_ref().is_none_or(|of| of.contains_key(&key[..]));
             if is_contested || referee.is_ahead(&key) {
                 *keys.entry(key).or_default() |= is_contested;
             }
@@ -120,7 +120,8 @@ impl<'a> Refereeing<'a> {
         }
         let is_in_order = follow_without_gap(copy.clock(), pushes);
         let arrival = |((at, one), of_row): ((usize, &ReceivedPush), PushArrival)| {
-            let is_key_contested = *keys.get(&*key_of(&one.push.key))?;
+            let key = key_of(&one.push.key);
+            let is_key_contested = *keys.get(&*key)?;
             // A write that a current copy lacks was not acknowledged, so a length need not count it.
             let has_earlier = one.review == Review::Length && self.is_current(now)
                 || self.has_seen_writes(copy.clock(), &one.push);
@@ -128,6 +129,8 @@ impl<'a> Refereeing<'a> {
                 is_key_contested,
                 is_row_contested: of_row == PushArrival::Overlapping,
                 lacks_earlier: !(is_in_order && has_earlier),
+                unseen_writes: (unseen.as_ref().filter(|_| is_in_order))
+                    .map(|of| of.get(&*key).copied().unwrap_or(0)),
                 may_be_first_run: shard.repeats.may_be_first_run(&one.push),
             };
             (of_row != PushArrival::Ordered).then_some((at, arrival))

@@ -46,6 +46,14 @@ pub enum Correction {
     Count(u64),
     /// An earlier write has given the key another type, so the write has no effect.
     WrongType,
+    /// The length of the list on a referee that lacks writes, which may be writes of this list. The length
+    /// holds if the writes that the writer has not seen can explain why the writer has counted fewer items.
+    LengthIfExplained {
+        /// The length after the write.
+        length: u64,
+        /// At most how many writes of the list the writer has not seen.
+        unseen: u32,
+    },
 }
 
 /// The second run of a forwarded write, by which owners recognise the first run (PROTOCOL R61).

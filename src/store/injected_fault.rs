@@ -278,4 +278,6 @@ pub enum InjectedFault {
     RunAbandonedRequests,
     /// N143: a push names only the writes that its writer has seen without a gap (R70).
     StopAtGaps,
+    /// N144: a referee that lacks a write of any key counts no list (R57).
+    CountOnlyIfComplete,
 }

@@ -20,8 +20,8 @@ pub(crate) enum Counted {
     /// A new expiry time of a collection, which may have lost its elements.
     Expiry,
     Element(Place),
-    /// The reply has the length of a list.
-    Length,
+    /// The reply has this length of a list.
+    Length(u64),
 }
 
 impl Counted {
@@ -45,22 +45,29 @@ impl Counted {
 
     /// Whether the referee's answer differs from the writer's reply.
     pub(crate) fn is_changed_by(self, correction: Correction) -> bool {
-        let Correction::Count(count) = correction else {
-            return correction == Correction::WrongType;
+        let was_there = match correction {
+            Correction::None => return false,
+            Correction::WrongType => return true,
+            Correction::LengthIfExplained { length, unseen } => {
+                let explained = length.saturating_sub(unseen.into())..length;
+                return matches!(self, Self::Length(own) if explained.contains(&own));
+            }
+            Correction::Count(count) => count > 0,
         };
-        let was_there = count > 0;
         match self {
             Self::Not => false,
             Self::Deletion | Self::Expiry => !was_there,
             Self::MissingKey(_) | Self::MissingElement => was_there,
             Self::Element(place) => place.is_new == was_there,
-            Self::Length => true,
+            Self::Length(_) => true,
         }
     }
 
     /// Corrects a wrong reply. A key counts as deleted until its `last` deletion is taken out.
     pub(crate) fn correct(self, reply: &mut Reply, correction: Correction, is_last: bool) {
-        let Correction::Count(count) = correction else {
+        let (Correction::Count(count) | Correction::LengthIfExplained { length: count, .. }) =
+            correction
+        else {
             *reply = Reply::Failed(RequestError::WrongType);
             return;
         };
@@ -83,7 +90,7 @@ impl Counted {
                 *count = count.saturating_add_signed(if is_new { -1 } else { 1 });
                 *added ^= 1_u64.unbounded_shl(at);
             }
-            (Self::Length, Reply::Ordered(result)) => result.length = count,
+            (Self::Length(_), Reply::Ordered(result)) => result.length = count,
             _ => {}
         }
     }

@@ -111,8 +111,8 @@ impl<'a> RequestReviews<'a> {
             Counted::Not
         } else if self.is_of_missing_key {
             Counted::MissingKey(push.dot)
-        } else if self.length_after(at).is_some() {
-            Counted::Length
+        } else if let Some(length) = self.length_after(at) {
+            Counted::Length(length)
         } else {
             Counted::of(push, at, self.count, self.places, self.review)
         }

@@ -176,6 +176,14 @@ impl<'a> KeyState<'a> {
         self.rows.range(collection..behind).map(|(row, _)| row)
     }
 
+    /// How many rows of the list have changes that the writer of `push` has not seen.
+    pub(super) fn count_unseen_items(&self, push: &Push) -> usize {
+        let is_unseen = |change: &&Push| !push.context.contains(change.dot);
+        (self.changed_rows(CollectionKind::List))
+            .filter(|row| self.rows[*row].pushes.iter().any(is_unseen))
+            .count()
+    }
+
     /// The next `count` rows of one kind of elements in the snapshot, unless a deletion has removed them.
     pub(super) fn stored_rows(
         &self,

@@ -48,6 +48,9 @@ pub struct Arrival {
     pub is_row_contested: bool,
     /// Whether the copy lacked writes that come before this one, so that its counts may be wrong.
     pub lacks_earlier: bool,
+    /// At most how many writes of the key the copy had that the writer has not seen. None if that is unknown,
+    /// or if the writer's own writes have come out of order.
+    pub unseen_writes: Option<usize>,
     /// Whether the write may be the first run of a repeated one. A first run is about to be deleted, so no
     /// other version must lose to it.
     pub may_be_first_run: bool,

@@ -263,8 +263,7 @@ impl<'a> Rules<'a> {
     /// The length of a list after the last push of a request.
     fn length_after(&mut self, overlap: &Overlap) -> Result<Correction, StoreError> {
         let (push, rows) = (overlap.push(), self.state.base().rows());
-        let is_known = !overlap.arrival().lacks_earlier
-            && (!rows.is_removing() || rows.hides_removal())
+        let is_known = (!rows.is_removing() || rows.hides_removal())
             && !self.breaks(InjectedFault::LeaveOverlaps);
         let Some(own) = push.versions.get(push.dot).filter(|_| is_known) else {
             return Ok(Correction::None);
@@ -274,9 +273,20 @@ impl<'a> Rules<'a> {
         } else {
             own.hlc.wall_ms()
         };
-        Ok(match self.state.length(written_ms, self.wall_ms)? {
-            0 => Correction::None,
-            length => Correction::Count(length),
+        let (length, arrival) = (
+            self.state.length(written_ms, self.wall_ms)?,
+            overlap.arrival(),
+        );
+        if length > 0 && !arrival.lacks_earlier {
+            return Ok(Correction::Count(length));
+        }
+        let unseen = (arrival
+            .unseen_writes
+            .filter(|_| !self.breaks(InjectedFault::CountOnlyIfComplete)))
+        .map_or(0, |in_copy| in_copy + self.state.count_unseen_items(push));
+        Ok(match u32::try_from(unseen) {
+            Ok(unseen @ 1..) => Correction::LengthIfExplained { length, unseen },
+            _ => Correction::None,
         })
     }
 

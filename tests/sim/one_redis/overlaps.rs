@@ -422,6 +422,34 @@ fn two_pushes_must_not_answer_with_the_same_length() {
     });
 }
 
+/// The pushes wait in vain for the missed write, and the last two of them reach the referee out of order.
+#[test]
+fn a_referee_that_has_missed_a_write_of_another_key_must_count_a_list() {
+    let profiles = with(InjectedFault::CountOnlyIfComplete, quiet());
+    notices(INVARIANT, profiles, |world| {
+        let [primary, first, second] = world.warm_up()?;
+        let (list, other_key) = (world.pool_key(0), world.neighbour_key());
+        world.command(first, Del)?;
+        world.net.leak = Some(Leak(Some(primary), |message| match message {
+            PeerMessage::Push { push, .. } => !CollectionKind::List.is_of(&push.key),
+            message => message.is_kept(),
+        }));
+        world.request(first, Set(1).request(other_key), Quorum)?;
+        let ids = [(first, 0), (second, 20), (second, 10)].map(|(node, lag_ms)| {
+            world.net.late_pushes_to = Some((primary, Duration::from_millis(lag_ms)));
+            world.send_request(node, Push.request(list.clone()), Quorum)
+        });
+        let mut lengths = Vec::new();
+        for id in ids {
+            if let Reply::Ordered(result) = world.await_reply(id)? {
+                lengths.push(result.length);
+            }
+        }
+        world.net.leak = None;
+        world.demand(INVARIANT, lengths == [1, 2, 3])
+    });
+}
+
 #[test]
 fn the_value_of_a_new_field_must_not_be_that_of_the_writer_who_counted_it() {
     let profiles = with(InjectedFault::LeaveOverlaps, quiet());

@@ -1,7 +1,7 @@
 //! Detects writes that are concurrent with other writes of their row or key.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use netdb_core::object::key_of;
 
@@ -22,16 +22,17 @@ impl<'a> History<'a> {
         }
     }
 
-    /// The keys with writes that the writer of `push` has not seen. None if any key may have such writes.
-    pub fn keys_unseen_by(&self, push: &Push) -> Option<BTreeSet<Cow<'a, [u8]>>> {
+    /// For each key, the number of writes that the writer of `push` has not seen. None if any key may have
+    /// such writes.
+    pub fn keys_unseen_by(&self, push: &Push) -> Option<BTreeMap<Cow<'a, [u8]>, usize>> {
         if self.log.has_dropped_unseen_by(push) {
             return None;
         }
         let unseen = |actor| self.log.range(actor, push.context.get(actor) + 1, u64::MAX);
         let mut writes = self.log.actors().flat_map(unseen);
         let rows = writes.by_ref().take(UNSEEN_MAX).filter_map(|(_, row)| row);
-        let mut keys = BTreeSet::new();
-        keys.extend(rows.map(key_of));
+        let mut keys = BTreeMap::new();
+        rows.for_each(|row| *keys.entry(key_of(row)).or_default() += 1);
         writes.next().is_none().then_some(keys)
     }
 }

@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 132] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 133] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -152,6 +152,7 @@ impl InjectedFault {
         (Self::LeadFromBehind, "N141", "R106"),
         (Self::RunAbandonedRequests, "N142", "R107"),
         (Self::StopAtGaps, "N143", "R70"),
+        (Self::CountOnlyIfComplete, "N144", "R57"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

@@ -83,6 +83,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ReviewBundles
         | InjectedFault::RefereeByArrival
         | InjectedFault::StopAtGaps
+        | InjectedFault::CountOnlyIfComplete
         | InjectedFault::JudgeBesideDecision
         | InjectedFault::CountLosers
         | InjectedFault::KeepInconsistentTurns
