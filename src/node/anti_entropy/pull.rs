@@ -218,8 +218,10 @@ impl AntiEntropy {
         partition: PartitionId,
         pulled: Option<Pulled>,
     ) {
+        // A pull that waits for the rate keeps other pulls of its partition waiting, urgent ones too.
+        let is_paced = matches!(pulled, Some(Pulled::More(_)));
         let (brought, done) = match pulled {
-            Some(Pulled::More(brought)) => (brought, false),
+            Some(Pulled::More(brought) | Pulled::Little(brought)) => (brought, false),
             Some(Pulled::All(brought)) => (brought, true),
             None => return,
         };
@@ -240,7 +242,7 @@ impl AntiEntropy {
         );
         if done {
             self.handle(call, Input::Done { peer, partition });
-        } else if next <= call.now().mono {
+        } else if !is_paced || next <= call.now().mono {
             self.ask_on(call, peer, partition);
         } else {
             self.pacer.lock().wait((partition, peer), next);

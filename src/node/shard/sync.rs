@@ -96,6 +96,8 @@ impl Brought {
 pub(crate) enum Pulled {
     /// Data arrived, and the peer has more.
     More(Brought),
+    /// Little data arrived, and the peer may have more, as a rule because its copy is incomplete.
+    Little(Brought),
     /// Data arrived, and the peer has nothing more.
     All(Brought),
 }
@@ -286,13 +288,14 @@ impl ShardSync {
         delta: Delta,
     ) -> Option<Pulled> {
         let (id, more, brought) = (delta.partition, delta.more, Brought::of(&delta.rows));
-
+        let is_short = brought.message_bytes < partition.rows().options().delta_bytes as u64 / 2;
         let lost = partition.note_lost_in(&delta.covers);
         self.losses.add(from, id, lost);
         let applied = partition.apply_delta(delta, call.now().wall_ms);
         match call.applied(from, id, applied)? {
             // A delta never gives `Arriving`: only full syncs and backups do.
             Applied::Arriving => None,
+            _ if more && is_short => Some(Pulled::Little(brought)),
             _ if more => Some(Pulled::More(brought)),
             _ => {
                 self.compared_to_the_end(call, from, partition);

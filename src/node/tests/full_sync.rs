@@ -11,6 +11,7 @@ use netdb_core::placement::PartitionId;
 use netdb_replication::PeerMessage;
 use netdb_store::Options;
 use netdb_store::engine::{Engine, Memory, Simulated};
+use netdb_store::exchange::Delta;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
@@ -206,6 +207,28 @@ fn a_full_sync_keeps_to_its_rate() {
     assert_eq!(pair.node(ASKER).copies().key_count(), 60);
     assert_eq!((pair.extra.requests, pair.extra.rows), (1, 60));
     assert!(pieces > 4, "{pieces} pieces");
+}
+
+/// A stand-in says with every delta that there is more.
+#[test]
+fn a_short_delta_of_an_incomplete_copy_does_not_make_its_pull_wait_for_the_rate() {
+    let mut pair = Pair::with_rate(3, NonZeroU64::MIN);
+    pair.connect(&[ASKER, SOURCE]);
+    let mut kept = None;
+    pair.run(2, |message| match message {
+        PeerMessage::Delta(delta) => {
+            kept = Some(Delta {
+                more: true,
+                ..delta.clone()
+            });
+            false
+        }
+        _ => true,
+    });
+    pair.deliver_one((SOURCE, ASKER, PeerMessage::Delta(kept.expect("a delta"))));
+    pair.run(1, |_| true);
+    assert_eq!(pair.node(ASKER).copies().key_count(), 3);
+    assert!(!pair.node(ASKER).anti_entropy().is_paced());
 }
 
 /// The source has dropped the sync: the staged data is dropped, and the sync begins again.
