@@ -130,6 +130,8 @@ pub enum Event {
         strike: strikes::Strike,
     },
     LinkCheck,
+    /// The streams that a strike has silenced reach their deadline.
+    LinkDeadline,
     Stop {
         node: usize,
         life: u64,
@@ -572,7 +574,11 @@ impl World {
             | Event::Sync { node }
             | Event::FsyncNow { node, .. } => *node,
             Event::Packet { to, .. } | Event::Message { to, .. } | Event::Time { to, .. } => *to,
-            Event::Recover { .. } | Event::LinkCheck | Event::Stop { .. } | Event::Step(_) => {
+            Event::Recover { .. }
+            | Event::LinkCheck
+            | Event::LinkDeadline
+            | Event::Stop { .. }
+            | Event::Step(_) => {
                 return None;
             }
         };
@@ -714,6 +720,7 @@ impl World {
             Event::Pool { node, id } => self.run_pool_call(node, id),
             Event::Resume { node, partition } => self.resume(node, partition),
             Event::Recover { node, strike } => self.recover(node, strike),
+            Event::LinkDeadline => self.check_links(),
             Event::LinkCheck => {
                 self.report_deliveries();
                 self.check_links();

@@ -166,6 +166,7 @@ impl World {
             }
         }
         self.net.struck_at = self.now;
+        self.schedule(LINK_DEADLINE, Event::LinkDeadline);
         let struck = Some((strike, self.now + length + RECOVERY));
         if let Strike::CutFrom(peer) = strike {
             self.nodes[peer].struck = struck;
