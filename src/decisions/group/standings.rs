@@ -138,7 +138,9 @@ impl RaftGroup {
             && (office(told) != office(now)
                 || has_advanced
                 || office(now).is_some() && gist(told) != gist(now));
-        (gist(told) != gist(now), is_for_all)
+        // A successor must not hand back by a report that was lost or overtaken.
+        let has_left_office = office(told).is_some() && office(now).is_none();
+        (gist(told) != gist(now) || has_left_office, is_for_all)
     }
 
     /// Tells the members of a change, and asks them while a primary or a group is lacking.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId, VersionVector};
 use netdb_core::placement::PartitionId;
 use netdb_node::Tuning;
-use netdb_node::replication::{Consistency, ConsistencyLevel, PeerMessage, Request};
+use netdb_node::replication::{Consistency, ConsistencyLevel, GroupMessage, PeerMessage, Request};
 use netdb_store::InjectedFault;
 
 use super::forwarding::writes_stay_on;
@@ -17,7 +17,7 @@ use crate::clients::pool::Command::{self, Add, Del, Expire, Get, Incr, Length, P
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault, Profile};
 use crate::world::World;
-use crate::world::net::Leak;
+use crate::world::net::{LINK_DEADLINE, Leak};
 use crate::world::strikes::{SERVED, Strike};
 
 impl World {
@@ -139,42 +139,54 @@ fn a_node_without_a_copy_must_wait_for_its_links() {
     }
 }
 
-/// A node counts as stalling for some seconds after its last stall. Meanwhile it is the only node that
-/// reaches both ends of a cut link.
 #[test]
 fn a_voter_that_has_stalled_must_take_over_from_a_primary_with_a_cut_link() {
     let profiles = with(InjectedFault::ShunStallingVoters, with_strikes());
     notices(SERVED, profiles, |world| {
-        let [primary, middle, node] = world.warm_up()?;
-        for value in 0..6 {
-            world.command(middle, Get)?;
-            world.strike(middle, Strike::Pause, Duration::from_millis(400));
-            world.command(node, Set(value))?;
-            world.pass(1_200)?;
-        }
-        world.expect_primary(primary)?;
-        world.strike(node, Strike::CutFrom(primary), Duration::from_secs(8));
-        world.send_to_pool(0, &[(node, Incr)]);
-        // The middle node hears the busy primary, and so votes for no other.
-        let mut primaries = Vec::new();
-        for _ in 0..30 {
-            world.ask_primary(primary, IGNORED, Incr.request("other".into()));
-            for _ in 0..200 {
-                world.pass(1)?;
-                primaries.extend(
-                    world
-                        .data(middle)
-                        .decisions()
-                        .inbox()
-                        .primary_of(PartitionId(0)),
-                );
-            }
-        }
-        // The middle node once gave the role back, because it had not heard of the cut link.
-        primaries.dedup();
-        assert!(primaries.len() <= 2, "{primaries:?}");
-        Ok(())
+        cut_link_beside_stalling_voter(world, false)
     });
+}
+
+/// The voter once gave the role back, and got it again, ten times a second.
+#[test]
+fn a_voter_that_has_stalled_keeps_the_role_although_the_report_of_a_cut_link_was_lost() {
+    let story = |world: &mut World| cut_link_beside_stalling_voter(world, true);
+    play("lost-report", with_strikes(), story).expect("it holds");
+}
+
+/// A node counts as stalling for some seconds after its last stall. Meanwhile it is the only node that
+/// reaches both ends of a cut link.
+fn cut_link_beside_stalling_voter(world: &mut World, loses_report: bool) -> Played {
+    let [primary, middle, node] = world.warm_up()?;
+    for value in 0..6 {
+        world.command(middle, Get)?;
+        world.strike(middle, Strike::Pause, Duration::from_millis(400));
+        world.command(node, Set(value))?;
+        world.pass(1_200)?;
+    }
+    world.expect_primary(primary)?;
+    world.strike(node, Strike::CutFrom(primary), Duration::from_secs(8));
+    let closed_at = world.now + LINK_DEADLINE;
+    world.net.leak = loses_report.then_some(Leak(Some(primary), |message| {
+        matches!(message, PeerMessage::Group(of)
+            if matches!(**of, GroupMessage::Standing(of) if of.reach == 1))
+    }));
+    world.send_to_pool(0, &[(node, Incr)]);
+    // The middle node hears the busy primary, and so votes for no other.
+    let mut primaries = Vec::new();
+    for _ in 0..30 {
+        world.ask_primary(primary, IGNORED, Incr.request("other".into()));
+        for _ in 0..200 {
+            world.pass(1)?;
+            world.net.leak.take_if(|_| world.now > closed_at);
+            let inbox = world.data(middle).decisions().inbox();
+            primaries.extend(inbox.primary_of(PartitionId(0)));
+        }
+    }
+    // The middle node once gave the role back, because it had not heard of the cut link.
+    primaries.dedup();
+    assert!(primaries.len() <= 2, "{primaries:?}");
+    Ok(())
 }
 
 /// The primary once decided nothing for a second, although the link to its successor had closed.
