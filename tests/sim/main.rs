@@ -91,10 +91,10 @@ const RARE_SEEDS_MAX: u64 = 600;
 
 /// For each profile, the seeds that met its rarest events last. They run before the search for such seeds.
 const RARE_SEEDS: [(&str, &[u64]); 4] = [
-    ("storm", &[21, 33, 78, 179, 381]),
+    ("storm", &[21, 33, 78, 179, 611]),
     ("resharding", &[7, 8]),
     ("queues on 3", &[3, 4, 14, 16, 38]),
-    ("queues on 5", &[3, 12, 18, 20]),
+    ("queues on 5", &[3, 12, 18, 19, 20]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.

@@ -346,8 +346,12 @@ impl RaftGroup {
         if self.early.is_empty() {
             return;
         }
-        let is_coming =
-            |seat: &&GroupSeat| seat.raft.leader().is_some() && !seat.held.is_fetching();
+        // Without a request for a decision, a failed primary stays in office until its link closes.
+        let mut has_failed =
+            |id| id != context.me && !context.view.is_far(id) && context.has_failed(id);
+        let is_coming = |seat: &&GroupSeat| {
+            !seat.held.is_fetching() && seat.raft.leader().is_some_and(|id| !has_failed(id))
+        };
         let log_wait = seat.filter(is_coming).map(GroupSeat::time_for_work);
         let applied = seat.map(|seat| (seat.id, seat.raft.applied()));
         if self.early.go_on(context, applied, log_wait) {

@@ -17,6 +17,7 @@ use crate::clients::pool::Command::{self, Add, Del, Expire, Get, Incr, Length, P
 use crate::clients::pool::IGNORED;
 use crate::plan::{Disk, Fault, Profile};
 use crate::world::World;
+use crate::world::group::within_group;
 use crate::world::net::{LINK_DEADLINE, Leak};
 use crate::world::strikes::{SERVED, Strike};
 
@@ -187,6 +188,32 @@ fn cut_link_beside_stalling_voter(world: &mut World, loses_report: bool) -> Play
     primaries.dedup();
     assert!(primaries.len() <= 2, "{primaries:?}");
     Ok(())
+}
+
+/// The owner once waited 500 ms for the log, so a plain write that needed the decision took over a second.
+#[test]
+fn an_owner_fetches_a_decision_as_soon_as_the_primary_has_failed() {
+    let story = |world: &mut World| {
+        let ([primary, other, node], key) = (world.warm_up()?, &world.neighbour_key());
+        world.command(node, Get)?;
+        world.net.leak = Some(Leak(Some(node), |message| within_group(message).is_some()));
+        world.ask_primary(primary, IGNORED, Incr.request(key.clone()));
+        world.pass(20)?;
+        world.strike(primary, Strike::Pause, Duration::from_secs(3));
+        world.net.leak = None;
+        world.fetch(node, other);
+        world.pass(400)?;
+        assert_eq!(
+            world.read_on(node, Get, key),
+            world.read_on(other, Get, key)
+        );
+        assert_ne!(
+            world.read_on(other, Get, key),
+            world.read_on(other, Get, &"none".into())
+        );
+        Ok(())
+    };
+    play("failed-primary", with_strikes(), story).expect("it holds");
 }
 
 /// The primary once decided nothing for a second, although the link to its successor had closed.
