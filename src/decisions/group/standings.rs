@@ -138,7 +138,7 @@ impl RaftGroup {
             && (office(told) != office(now)
                 || has_advanced
                 || office(now).is_some() && gist(told) != gist(now));
-        // A successor must not hand back by a report that was lost or overtaken.
+        // The successor may have missed the last report of this node's links, and would then hand the role back.
         let has_left_office = office(told).is_some() && office(now).is_none();
         (gist(told) != gist(now) || has_left_office, is_for_all)
     }

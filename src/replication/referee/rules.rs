@@ -273,17 +273,16 @@ impl<'a> Rules<'a> {
         } else {
             own.hlc.wall_ms()
         };
-        let (length, arrival) = (
-            self.state.length(written_ms, self.wall_ms)?,
-            overlap.arrival(),
-        );
-        if length > 0 && !arrival.lacks_earlier {
+        let length = self.state.length(written_ms, self.wall_ms)?;
+        if length > 0 && !overlap.arrival().lacks_earlier {
             return Ok(Correction::Count(length));
         }
-        let unseen = (arrival
-            .unseen_writes
-            .filter(|_| !self.breaks(InjectedFault::CountOnlyIfComplete)))
-        .map_or(0, |in_copy| in_copy + self.state.count_unseen_items(push));
+        let unseen = match overlap.arrival().unseen_writes {
+            Some(in_copy) if !self.breaks(InjectedFault::CountOnlyIfComplete) => {
+                in_copy + self.state.count_unseen_items(push)
+            }
+            _ => 0,
+        };
         Ok(match u32::try_from(unseen) {
             Ok(unseen @ 1..) => Correction::LengthIfExplained { length, unseen },
             _ => Correction::None,
