@@ -422,7 +422,7 @@ impl Node {
             PeerMessage::Push { .. } | PeerMessage::RangeDelete { .. } => {
                 invariant!(false, "`receive_each` takes the writes")
             }
-            // The push of these dots was too long for a bundle, and so does not wait.
+            // These dots arrive alone only behind a long push, which never waits for other writes.
             PeerMessage::AboveGaps(_) => {}
             PeerMessage::Bundle(parts) => self.receive_bundle(call, from, parts),
             PeerMessage::Pushed(question, correction) => {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use netdb_core::clock::{Clock, Dot};
+use netdb_core::clock::{Clock, Dot, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::object::{key_of, shared_key_of};
 use netdb_core::placement::{PartitionId, SYSTEM};
@@ -16,7 +16,6 @@ use netdb_replication::{
     ReplyTo, Review, View,
 };
 use netdb_store::PushArrival;
-use netdb_store::exchange::Push;
 
 use crate::copies::Copies;
 use crate::shard::push_batch::ReceivedPush;
@@ -124,7 +123,7 @@ impl<'a> Refereeing<'a> {
             let is_key_contested = *keys.get(&*key)?;
             // A write that a current copy lacks was not acknowledged, so a length need not count it.
             let has_earlier = one.review == Review::Length && self.is_current(now)
-                || self.has_seen_writes(copy.clock(), &one.push);
+                || one.has_predecessors_in(copy.clock(), |node| self.needs_writes_of(node));
             let arrival = Arrival {
                 is_key_contested,
                 is_row_contested: of_row == PushArrival::Overlapping,
@@ -148,21 +147,14 @@ impl<'a> Refereeing<'a> {
             && leases.is_current(Some(self.id), now)
     }
 
-    /// Whether the referee has the writes of others that the writer of a push had seen. A near primary knows
+    /// Whether a verdict depends on the writes of a node or group being in the copy. A near primary knows
     /// its pending decisions, and the writes of other regions only merge.
-    fn has_seen_writes(&self, clock: &Clock, push: &Push) -> bool {
-        let may_lack = |node| {
-            if self.view.may_be_group(node) {
-                self.view.decides_nearby(self.id)
-            } else {
-                self.view.is_far(node)
-            }
-        };
-        let mut others = push
-            .context
-            .iter()
-            .filter(|(actor, _)| *actor != push.dot.actor);
-        others.all(|(actor, n)| clock.base(actor) >= n || may_lack(actor.node))
+    fn needs_writes_of(&self, node: NodeId) -> bool {
+        if self.view.may_be_group(node) {
+            !self.view.decides_nearby(self.id)
+        } else {
+            !self.view.is_far(node)
+        }
     }
 
     /// Gives verdicts on writes that were expected, and that the copy has applied since.

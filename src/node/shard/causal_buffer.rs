@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use netdb_core::clock::{ActorId, Clock, Dot};
+use netdb_core::clock::{ActorId, Clock};
 use netdb_core::machine::Instant;
 use netdb_core::object::Name;
 use netdb_core::placement::PartitionId;
@@ -101,14 +101,8 @@ impl CausalBuffer {
 /// How many of a peer's pushes, from the first one on, follow only writes that the copy has.
 fn count_ready(view: &View, clock: &Clock, pushes: &[ReceivedPush]) -> usize {
     let lacks = |actor: ActorId, n| clock.base(actor) < n && view.gets_pushes_of(actor.node);
-    let has_others = |ReceivedPush {
-                          push, above_gaps, ..
-                      }: &ReceivedPush| {
-        let mut tops = above_gaps.iter().flat_map(|tops| tops.runs());
-        !(push.context.iter()).any(|(actor, n)| actor != push.dot.actor && lacks(actor, n))
-            // A gap may be for good, so only the dot itself is awaited.
-            && tops.all(|(actor, _, n)| clock.contains(Dot { actor, n }) || !view.gets_pushes_of(actor.node))
-    };
+    let has_others =
+        |one: &ReceivedPush| one.has_predecessors_in(clock, |node| view.gets_pushes_of(node));
     match first_in_a_row(pushes) {
         run @ [first, ..] if !lacks(first.push.dot.actor, first.push.dot.n.saturating_sub(1)) => {
             let requests = run.chunk_by(are_of_one_deletion);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::clock::{Clock, Dot, DotSet, NodeId};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Durability, PeerMessage, Review};
 use netdb_store::exchange::Push;
@@ -34,6 +34,21 @@ impl ReceivedPush {
             PeerMessage::Bundle(parts) => parts.into_iter().for_each(|part| Self::add(part, list)),
             _ => {}
         }
+    }
+
+    /// Whether a copy with this clock has the writes of other actors that the writer had seen. Only the
+    /// writes of the nodes for which `is_awaited` is true count.
+    pub(crate) fn has_predecessors_in(
+        &self,
+        clock: &Clock,
+        is_awaited: impl Fn(NodeId) -> bool,
+    ) -> bool {
+        let mut others =
+            (self.push.context.iter()).filter(|(actor, _)| *actor != self.push.dot.actor);
+        // The writes in a gap may be lost for ever, so of each run above a gap only its last dot counts.
+        let mut tops = self.above_gaps.iter().flat_map(|tops| tops.runs());
+        others.all(|(actor, n)| clock.base(actor) >= n || !is_awaited(actor.node))
+            && tops.all(|(actor, _, n)| clock.contains(Dot { actor, n }) || !is_awaited(actor.node))
     }
 }
 
