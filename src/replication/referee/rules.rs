@@ -273,20 +273,24 @@ impl<'a> Rules<'a> {
         } else {
             own.hlc.wall_ms()
         };
-        let length = self.state.length(written_ms, self.wall_ms)?;
-        if length > 0 && !overlap.arrival().lacks_earlier {
-            return Ok(Correction::Count(length));
+        let arrival = overlap.arrival();
+        if !arrival.lacks_earlier {
+            return Ok(match self.state.length(written_ms, self.wall_ms)? {
+                0 => Correction::None,
+                length => Correction::Count(length),
+            });
         }
-        let unseen = match overlap.arrival().unseen_writes {
+        let unseen = match arrival.unseen_writes {
             Some(in_copy) if !self.breaks(InjectedFault::CountOnlyIfComplete) => {
                 in_copy + self.state.count_unseen_items(push)
             }
             _ => 0,
         };
-        Ok(match u32::try_from(unseen) {
-            Ok(unseen @ 1..) => Correction::LengthIfExplained { length, unseen },
-            _ => Correction::None,
-        })
+        let Ok(unseen @ 1..) = u32::try_from(unseen) else {
+            return Ok(Correction::None);
+        };
+        let length = self.state.length(written_ms, self.wall_ms)?;
+        Ok(Correction::LengthIfExplained { length, unseen })
     }
 
     /// Compares a write with the other versions of its row.
