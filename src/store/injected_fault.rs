@@ -280,4 +280,6 @@ pub enum InjectedFault {
     StopAtGaps,
     /// N144: a referee that lacks a write of any key counts no list (R57).
     CountOnlyIfComplete,
+    /// N145: a primary hands over to a member whose backlog the other voters lack (R99).
+    HandOverToBacklog,
 }

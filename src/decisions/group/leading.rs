@@ -147,7 +147,6 @@ impl RaftGroup {
             return;
         };
         let needs_majority = seat.needs_majority(context.view);
-        let is_dismissed = seat.is_dismissed(context);
         (seat.former_primaries).retain(|_, since| !context.has_passed(HOLD_DOWN, *since));
         let GroupSeat { raft, duties, .. } = seat;
         let Some(lead) = &mut seat.lead else { return };
@@ -186,15 +185,16 @@ impl RaftGroup {
         if go_on_handing_over(context, raft, duties, lead.has_turn(), is_drained) {
             return;
         }
-        let successor = successor(
-            context,
+        let successor = successor(context, seat, &self.standings, self.fitness.0);
+        let GroupSeat {
             raft,
             duties,
-            &self.standings,
-            self.fitness.0,
-            is_dismissed,
-            &seat.former_primaries,
-        );
+            lead: Some(lead),
+            ..
+        } = seat
+        else {
+            return;
+        };
         duties
             .trial
             .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
@@ -301,13 +301,11 @@ fn first_primaries(
 /// The voter that should take over now, and why.
 fn successor(
     context: &StepContext<'_>,
-    raft: &GroupRaft,
-    duties: &PrimaryDuties,
+    seat: &GroupSeat,
     standings: &Standings,
     fitness: Fitness,
-    is_dismissed: bool,
-    former_primaries: &BTreeMap<NodeId, Instant>,
 ) -> Option<(NodeId, HandoverReason)> {
+    let GroupSeat { raft, duties, .. } = seat;
     if context.awake < duties.no_handover_until {
         return None;
     }
@@ -325,13 +323,13 @@ fn successor(
         reach >= context.presence.reachable().len()
     };
     let reason = |(id, stored): (NodeId, u64)| {
-        if is_dismissed {
+        if seat.is_dismissed(context) {
             // Clients are sent only to nodes of their own region.
             return (!context.view.is_far(id)).then_some((id, stored, HandoverReason::Asked));
         }
         let is_preferred = (!context.is_whole || context.is_way_home(id))
             && context.may_rebalance
-            && !former_primaries.contains_key(&id)
+            && !seat.former_primaries.contains_key(&id)
             && context.prefers(id, context.me)
             && reaches_as_many(&id)
             && raft.log().bytes_between(stored, raft.commit()) <= CURRENT_WITHIN_BYTES;
@@ -367,7 +365,12 @@ fn successor(
     };
     // A report may come from a member that this node cannot send to.
     let reached = fit_voters(raft, standings).filter(|(id, _)| context.reaches(*id));
-    let all = reached.filter_map(reason);
+    // The entries of a member with a backlog would name writes that no other voter has yet (R99).
+    let mut ahead = seat.lead.as_ref()?.members_with_backlog(context);
+    ahead.retain(|_| !context.breaks(InjectedFault::HandOverToBacklog));
+    let all = reached
+        .filter(|(id, _)| !ahead.contains(id))
+        .filter_map(reason);
     let best = all.reduce(|best, one| if is_better(&one, &best) { one } else { best });
     best.map(|(id, _, reason)| (id, reason))
 }

@@ -76,11 +76,13 @@ impl Gathering {
         self.gathered.contains(&member)
     }
 
-    /// Whether the writes of a member take long to fetch, and the primary has a majority without that member.
-    pub(crate) fn has_backlog(&self, context: &StepContext<'_>) -> bool {
+    /// The members whose writes take long to fetch, if the primary has a majority without them.
+    pub(crate) fn members_with_backlog(&self, context: &StepContext<'_>) -> Vec<NodeId> {
+        let has_majority = self.gathered.len() >= context.owners.size() / 2;
         let is_long =
             |open: &Ungathered| open.wait.is_some() && context.has_passed(PATIENCE, open.since);
-        self.open.values().any(is_long) && self.gathered.len() >= context.owners.size() / 2
+        let long = (self.open.iter()).filter(|(_, open)| has_majority && is_long(open));
+        long.map(|(id, _)| *id).collect()
     }
 
     /// Whether the primary is still fetching the writes that a member had when it became reachable.

@@ -246,6 +246,11 @@ impl Leadership {
         self.gathering.has_writes_of(member)
     }
 
+    /// The members that have returned with many writes, which this node is still fetching.
+    pub(crate) fn members_with_backlog(&self, context: &StepContext<'_>) -> Vec<NodeId> {
+        self.gathering.members_with_backlog(context)
+    }
+
     /// The extra time that the running turn gets for its writes.
     pub(crate) fn earned(&self) -> Duration {
         self.turn
@@ -362,7 +367,7 @@ impl Leadership {
         let (index, since) = self.probe;
         if !context.is_whole
             || !context.has_passed(LATE_AFTER, since)
-            || !self.gathering.has_backlog(context)
+            || self.members_with_backlog(context).is_empty()
             || context.breaks(InjectedFault::OutrunFollowers)
         {
             return;

@@ -438,6 +438,26 @@ fn a_primary_must_not_fetch_a_backlog_faster_than_its_followers() {
     });
 }
 
+/// The returning node is the preferred one of the two other voters.
+#[test]
+fn a_primary_must_not_hand_over_to_a_node_with_a_backlog() {
+    let profiles = with(InjectedFault::HandOverToBacklog, with_slow_fetches(quiet()));
+    notices(PROMPT, profiles, |world| {
+        let [primary, one, other] = world.warm_up()?;
+        let (node, second) = (one.min(other), one.max(other));
+        world.write_in_isolation(&[node], &world.neighbour_key())?;
+        world.pass(2_500)?;
+        world.with_data(primary, |data, now, effects| {
+            assert!(data.fail_over(now, effects));
+        });
+        for _ in 0..10 {
+            world.pass(300)?;
+            world.expect_service(second, Incr, 2_500)?;
+        }
+        Ok(())
+    });
+}
+
 /// The primary misses 100 pushes, and needs about ten seconds to fetch them.
 #[test]
 fn a_primary_that_is_far_behind_must_hand_over() {

@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 133] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 134] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -153,6 +153,7 @@ impl InjectedFault {
         (Self::RunAbandonedRequests, "N142", "R107"),
         (Self::StopAtGaps, "N143", "R70"),
         (Self::CountOnlyIfComplete, "N144", "R57"),
+        (Self::HandOverToBacklog, "N145", "R99"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

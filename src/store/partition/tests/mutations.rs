@@ -77,6 +77,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::ReportOnlyToAsker
         | InjectedFault::FetchWithoutReports
         | InjectedFault::LeadFromBehind
+        | InjectedFault::HandOverToBacklog
         | InjectedFault::StampEachWrite
         | InjectedFault::SplitBundles
         | InjectedFault::StampByWallClock
