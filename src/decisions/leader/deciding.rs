@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use netdb_core::placement::PartitionId;
 use netdb_replication::{
-    ConsistencyLevel, Effect, ProposalResult, Request, RequestError, Reservation, TURN_MAX,
-    WritePolicy,
+    BACKLOG_WAIT, ConsistencyLevel, Effect, ProposalResult, Request, RequestError, Reservation,
+    TURN_MAX, WritePolicy,
 };
-use netdb_store::PartitionDraft;
+use netdb_store::{InjectedFault, PartitionDraft};
 
 use super::ahead::NoDraft;
 use super::{Leadership, QueuedProposal, RunningTurn, unapplied_bytes};
@@ -155,12 +155,17 @@ impl Leadership {
             self.refuse(&queued, RequestError::NoSeed { waited });
         }
         let is_old = |queued: &mut QueuedProposal| context.has_passed(queued_max, queued.came);
-        // A request does not time out while a large key is removed, or while the primary fetches the writes of
-        // the request's node. Both end by themselves, and Redis too lets clients wait for a removal.
+        // A request does not time out while a large key is removed, or while the primary fetches a backlog that
+        // the request needs (R100). Both end by themselves, and Redis too lets clients wait for a removal.
         if !is_stuck && self.parked.iter_mut().any(is_old) {
             let is_removing = context.replica.any_copy(|copy| copy.rows().is_removing());
+            let is_far_behind = context.is_far_behind();
             for queued in &mut self.parked {
-                if is_removing || self.gathering.is_fetching_from(context, queued.ticket.node) {
+                let awaits_backlog = self.gathering.is_fetching_from(context, queued.ticket.node)
+                    || is_far_behind && context.now.mono.since(queued.arrived) < BACKLOG_WAIT;
+                if is_removing
+                    || awaits_backlog && !context.breaks(InjectedFault::RefuseBesideBacklog)
+                {
                     queued.came = context.awake;
                 }
             }

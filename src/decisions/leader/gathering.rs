@@ -10,7 +10,6 @@ use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::ConsistencyLevel::{All, LocalQuorum, One, Quorum, StrictQuorum};
 use netdb_replication::{BACKLOG_WAIT, ConsistencyLevel, GroupId, WithinGroup, WriteWait};
-use netdb_store::InjectedFault;
 
 use super::Mandate;
 use crate::context::{StepContext, decided_in};
@@ -89,7 +88,6 @@ impl Gathering {
     pub(crate) fn is_fetching_from(&self, context: &StepContext<'_>, member: NodeId) -> bool {
         (self.open.get(&member))
             .is_some_and(|of| of.wait.is_some() && !context.has_passed(BACKLOG_WAIT, of.advanced))
-            && !context.breaks(InjectedFault::RefuseBesideBacklog)
     }
 
     /// Whether writes of decisions are still being fetched.

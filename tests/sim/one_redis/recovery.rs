@@ -385,6 +385,21 @@ impl World {
         }
         Ok(())
     }
+
+    /// A node misses 100 pushes of a writer, and is excused.
+    fn miss_pushes(&mut self, node: usize, writer: usize) -> Played {
+        let key = self.neighbour_key();
+        self.net.leak = rows_are_lost(node);
+        for _ in 0..100 {
+            self.with_data(writer, |data, now, effects| {
+                let request = Push.request(key.clone());
+                data.submit(now, request, Consistency::default(), || IGNORED, effects);
+            });
+        }
+        self.pass(700)?;
+        self.net.leak = None;
+        Ok(())
+    }
 }
 
 /// The nodes need about ten seconds to fetch 100 writes.
@@ -471,16 +486,7 @@ fn a_primary_that_is_far_behind_must_hand_over() {
             } else {
                 world.warm_up().map(|[first, second, _]| [first, second])?
             };
-            let key = world.neighbour_key();
-            world.net.leak = rows_are_lost(primary);
-            for _ in 0..100 {
-                world.with_data(second, |data, now, effects| {
-                    let request = Push.request(key.clone());
-                    data.submit(now, request, Consistency::default(), || IGNORED, effects);
-                });
-            }
-            world.pass(700)?;
-            world.net.leak = None;
+            world.miss_pushes(primary, second)?;
             for _ in 0..100 {
                 world.expect_service(second, Incr, 1_000)?;
                 world.pass(200)?;
@@ -507,6 +513,25 @@ fn the_commands_of_a_returning_node_must_wait_for_the_merge() {
             world.demand(PROMPT, world.pool.succeeded > succeeded)
         });
     }
+}
+
+/// Only the primary reaches both other voters, so neither can take over. The decision once got `BUSY`.
+#[test]
+fn a_decision_must_wait_for_a_primary_that_is_far_behind_and_stays() {
+    let profiles = with(
+        InjectedFault::RefuseBesideBacklog,
+        with_slow_fetches(quiet()),
+    );
+    notices(PROMPT, profiles, |world| {
+        let [primary, second, third] = world.warm_up()?;
+        world.miss_pushes(primary, second)?;
+        world.strike(second, Strike::CutFrom(third), Duration::from_secs(40));
+        world.pass(2_000)?;
+        let succeeded = world.pool.succeeded;
+        world.send_to_pool(0, &[(third, Incr)]);
+        world.pass(30_000)?;
+        world.demand(PROMPT, world.pool.succeeded > succeeded)
+    });
 }
 
 /// No copy has both the backlog of the returning node and the writes of the majority, so a read that had to
