@@ -28,11 +28,6 @@ use rand::{Rng, RngExt};
 /// waits.
 const FAR_PULLS_FACTOR: usize = 4;
 
-/// Most pulls from one near peer, unless a client waits for the partition. A peer's deltas share a stream
-/// with its pushes and are merged one by one, so more pulls would only delay those pushes. More pulls would
-/// also leave no room for the pulls from other peers, on which leases and decisions depend.
-const PULLS_PER_PEER: usize = 3;
-
 /// For each this many pulls that a comparison with a far peer causes, the next such comparison
 /// waits one interval, up to `FAR_PAUSE_MAX` intervals.
 const FAR_PULLS_PER_INTERVAL: u32 = 16;
@@ -274,40 +269,38 @@ impl Synchronizer {
         }
     }
 
-    /// The position of the first pull in a queue that may start now. A partition is pulled from one peer at
-    /// a time, so the next peer is asked only for what the first did not have.
-    fn next_pull(&self, is_far: bool) -> Option<usize> {
-        let sources = self.active.values().map(|active| active.peer);
-        let sources = Vec::from_iter(sources.filter(|peer| self.far.contains(peer) == is_far));
-        if sources.len() >= self.params.pulls_max * if is_far { FAR_PULLS_FACTOR } else { 1 } {
-            return None;
-        }
-        let has_room = |Pull {
-                            partition, peer, ..
-                        }: &Pull| {
-            is_far
-                || sources.iter().filter(|source| *source == peer).count() < PULLS_PER_PEER
-                || self.urgent.contains(partition)
-        };
-        let has_near_source = |id: PartitionId| {
-            let mut all = self.queued.range((id, NodeId(0))..=(id, NodeId(u64::MAX)));
-            all.any(|(_, peer)| !self.far.contains(peer) && !self.late.contains(peer))
-        };
-        self.queues[usize::from(is_far)].iter().position(|pull| {
-            has_room(pull)
-                && !self.active.contains_key(&pull.partition)
-                && !self.late.contains(&pull.peer)
-                && !(is_far && self.far.contains(&pull.peer) && has_near_source(pull.partition))
-        })
-    }
-
-    /// Starts waiting pulls up to the limits.
+    /// Starts waiting pulls up to the limit. A partition is pulled from one peer at a time, so the
+    /// next peer is asked only for what the first did not have.
     fn start_pulls(&mut self, now: Instant, is_far: bool) {
-        while let Some(at) = self.next_pull(is_far)
-            && let Some(pull) = self.queues[usize::from(is_far)].remove(at)
+        let queue = &mut self.queues[usize::from(is_far)];
+        let running = self
+            .active
+            .values()
+            .filter(|active| self.far.contains(&active.peer) == is_far);
+        let most = self.params.pulls_max * if is_far { FAR_PULLS_FACTOR } else { 1 };
+        let (mut room, mut candidates) = (most.saturating_sub(running.count()), queue.len());
+        while room > 0
+            && candidates > 0
+            && let Some(pull) = queue.pop_front()
         {
-            let (partition, peer) = (pull.partition, pull.peer);
-            self.urgent.remove(&partition);
+            candidates -= 1;
+            self.urgent.remove(&pull.partition);
+            let Pull {
+                partition, peer, ..
+            } = pull;
+            let mut others = self
+                .queued
+                .range((partition, NodeId(0))..=(partition, NodeId(u64::MAX)));
+            let is_neighbour =
+                |(_, other): &(_, NodeId)| !self.far.contains(other) && !self.late.contains(other);
+            if self.active.contains_key(&partition)
+                || self.late.contains(&peer)
+                || is_far && self.far.contains(&peer) && others.any(is_neighbour)
+            {
+                queue.push_back(pull);
+                continue;
+            }
+            room -= 1;
             self.queued.remove(&(partition, peer));
             let deadline = now + self.params.pull_timeout;
             self.active.insert(
@@ -467,27 +460,6 @@ mod tests {
     use rand::SeedableRng;
 
     use super::*;
-
-    #[test]
-    fn a_backlog_leaves_room_for_other_peers_and_for_urgent_partitions() {
-        let (returned, other, now) = (NodeId(1), NodeId(2), Now::default());
-        let mut sync = Synchronizer::new(SyncParams::default(), SmallRng::seed_from_u64(0), now);
-        sync.handle(now, Input::Reachable([returned, other].into()));
-        for (peer, ids) in [(returned, 0..100), (other, 50..51)] {
-            let differ = Input::Differ {
-                peer,
-                partitions: ids.map(PartitionId).collect(),
-                mutual: false,
-            };
-            sync.handle(now, differ);
-        }
-        sync.handle(now, Input::Urgent(PartitionId(70)));
-        let pulled = from_fn(|| sync.poll_output()).filter_map(|output| match output {
-            Output::Pull(pull) => Some(pull.partition.0),
-            _ => None,
-        });
-        assert_eq!(Vec::from_iter(pulled), [0, 1, 2, 50, 70]);
-    }
 
     #[test]
     fn urgent_partitions_are_pulled_first_and_in_the_order_of_their_clients() {

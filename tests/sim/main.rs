@@ -94,7 +94,7 @@ const RARE_SEEDS: [(&str, &[u64]); 4] = [
     ("storm", &[21, 33, 78, 179, 611]),
     ("resharding", &[7, 8]),
     ("queues on 3", &[3, 4, 14, 16, 38]),
-    ("queues on 5", &[3, 7, 12, 18, 19, 20]),
+    ("queues on 5", &[3, 12, 18, 19, 20]),
 ];
 
 /// Rare events that the storms must have met; otherwise the seeds prove less than they seem to.

@@ -30,7 +30,7 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::PruneDeadActors, 0),
     (InjectedFault::CommitClockBeforeRows, 12),
     (InjectedFault::ReuseActorAfterDrop, 0),
-    (InjectedFault::CloseWithoutFreeze, 4),
+    (InjectedFault::CloseWithoutFreeze, 12),
     (InjectedFault::StripUpToMaximum, 2),
     (InjectedFault::FillUpToMaximum, 0),
     (InjectedFault::FullSyncWithoutRows, 0),
@@ -40,9 +40,9 @@ const CAUGHT: [(InjectedFault, u64); 27] = [
     (InjectedFault::FullSyncRowsBeforeEnd, 16),
     (InjectedFault::DeltaSplitsKey, 3),
     (InjectedFault::TakeOverSumsTooEarly, 43),
-    (InjectedFault::WriteMissesArrivingRows, 28),
-    (InjectedFault::DeleteClaimsUnseenWrites, 504),
-    (InjectedFault::DeleteRangeTooEarly, 16),
+    (InjectedFault::WriteMissesArrivingRows, 25),
+    (InjectedFault::DeleteClaimsUnseenWrites, 332),
+    (InjectedFault::DeleteRangeTooEarly, 1),
 ];
 
 /// A mutation that the simulator need not catch.

@@ -67,31 +67,10 @@ struct Word {
     /// The writes of that snapshot that the copies lack, and since when they have lacked any.
     wait: WriteWait,
     lacking_since: Instant,
-    /// The latest arrival of a request for which the copies are current. A copy that lacks writes of the
-    /// snapshot has its own time, from the last snapshot that this copy has reached. While a backlog is
-    /// merged, some copy always lacks writes, so one time for all such copies would never advance.
+    /// The latest arrival of a request for which the copies are current. `lacking_current_until`
+    /// applies to the copies that lack writes of the snapshot.
     current_until: Option<Instant>,
-    lacking_current_until: BTreeMap<PartitionId, Instant>,
-}
-
-impl Word {
-    fn current_until(&self, id: PartitionId) -> Option<Instant> {
-        if self.wait.lacking().contains_key(&id) {
-            self.lacking_current_until.get(&id).copied()
-        } else {
-            self.current_until
-        }
-    }
-
-    /// Replaces the snapshot by one that makes the copies current `until` then, once they have the
-    /// `lacking` writes.
-    fn await_snapshot(&mut self, lacking: WriteWait, until: Instant) {
-        let earlier = (self.wait.lacking().keys()).map(|id| self.current_until(*id));
-        let of_all = earlier.fold(self.current_until, Option::min);
-        let kept = |id: &PartitionId| Some((*id, self.current_until(*id)?));
-        self.lacking_current_until = lacking.lacking().keys().filter_map(kept).collect();
-        (self.wait, self.current_until) = (lacking, of_all.max(Some(until)));
-    }
+    lacking_current_until: Option<Instant>,
 }
 
 impl Giver {
@@ -239,18 +218,17 @@ impl Giver {
         }
         // The clocks of a recovering giver may lack writes, and must not count after its recovery.
         if std::mem::replace(&mut word.is_recovering, grant.is_recovering) && !grant.is_recovering {
-            word.current_until = None;
-            word.lacking_current_until.clear();
+            (word.current_until, word.lacking_current_until) = (None, None);
         }
-        let until = if grant.is_promise { end } else { start };
+        let until = Some(if grant.is_promise { end } else { start });
         if let Some((id, lacking)) = grant.snapshot.zip(lacking) {
             if word.wait.lacking().is_empty() {
-                word.lacking_since = now;
+                (word.lacking_current_until, word.lacking_since) = (word.current_until, now);
             }
-            word.snapshot = Some((id, now));
-            word.await_snapshot(lacking, until);
+            (word.snapshot, word.wait) = (Some((id, now)), lacking);
+            word.current_until = until.max(word.lacking_current_until);
         } else if grant.is_promise && grant.snapshot == word.snapshot.map(|(id, _)| id) {
-            word.current_until = word.current_until.max(Some(until));
+            word.current_until = word.current_until.max(until);
         }
     }
 
@@ -263,9 +241,7 @@ impl Giver {
     pub(super) fn return_promises(&mut self, now: Instant) {
         let word = &mut self.word;
         word.current_until = word.current_until.min(Some(now));
-        for until in word.lacking_current_until.values_mut() {
-            *until = now.min(*until);
-        }
+        word.lacking_current_until = word.lacking_current_until.min(Some(now));
     }
 
     pub(super) fn keeps_refusing(&self, now: Instant) -> bool {
@@ -288,7 +264,11 @@ impl Giver {
 
     /// The latest arrival of a request for which the giver vouches for the copy of a partition.
     pub(super) fn current_until(&self, id: PartitionId) -> Option<Instant> {
-        self.word.current_until(id)
+        if self.lacking().contains_key(&id) {
+            self.word.lacking_current_until
+        } else {
+            self.word.current_until
+        }
     }
 
     /// Whether the giver has vouched under the present roster for the copy of a partition, or of any.
@@ -322,8 +302,7 @@ fn are_of_one_process(epoch: u64, other: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use netdb_core::clock::{ActorId, Dot};
-    use netdb_replication::{LATE_AFTER, OwnerSets};
+    use netdb_replication::LATE_AFTER;
 
     use super::*;
 
@@ -342,36 +321,6 @@ mod tests {
         assert_eq!(stalls, [false, false, true, true]);
         let renewals = FORGIVEN_AFTER.div_duration_f64(RENEWAL) as usize;
         assert_eq!((0..renewals).map(|_| answer_after(1)).last(), Some(false));
-    }
-
-    /// The giver is one partition ahead at each snapshot, as when both nodes fetch the backlog of a third.
-    #[test]
-    fn a_copy_stays_current_for_the_last_snapshot_that_it_has_reached() {
-        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
-        let actor = ActorId {
-            node: NodeId(1),
-            incarnation: 1,
-        };
-        let mut giver = Giver::default();
-        for (ms, lacked) in [(100, 0), (200, 1), (300, 2), (400, 2)] {
-            let grant = Grant {
-                snapshot: Some(ms),
-                copies: None,
-                former_owners: OwnerSets::new(),
-                is_promise: false,
-                is_recovering: false,
-                excused: Default::default(),
-            };
-            let writes = (PartitionId(lacked), DotSet::up_to(Dot { actor, n: 1 }));
-            giver.take(
-                at(ms),
-                at(ms),
-                &grant,
-                Some(WriteWait::new(at(ms), [writes])),
-            );
-        }
-        let current = [0, 1, 2].map(|id| giver.current_until(PartitionId(id)));
-        assert_eq!(current, [400, 400, 200].map(|ms| Some(at(ms))));
     }
 
     #[test]

@@ -236,7 +236,6 @@ impl ShardSync {
         partition: &mut Partition,
         digest: &Digest,
         fingerprint: u32,
-        is_far: bool,
     ) -> bool {
         let (id, asker) = (digest.partition, digest.asker);
         if !partition.rows().is_arriving()
@@ -252,12 +251,7 @@ impl ShardSync {
         self.losses.add(from, id, lost);
         partition.note_opening(from, asker);
         partition.note_digest(from, &digest.clock);
-        let answer = if is_far {
-            partition.history().long_delta(digest)
-        } else {
-            partition.history().delta(digest)
-        };
-        let message = match answer {
+        let message = match partition.history().delta(digest) {
             DeltaAnswer::Nothing => PeerMessage::CaughtUp {
                 partition: id,
                 asker,
@@ -294,9 +288,7 @@ impl ShardSync {
         delta: Delta,
     ) -> Option<Pulled> {
         let (id, more, brought) = (delta.partition, delta.more, Brought::of(&delta.rows));
-        let most = partition.rows().options().step();
-        let is_short =
-            delta.covers.len() < most.rows && brought.message_bytes < most.bytes as u64 / 2;
+        let is_short = brought.message_bytes < partition.rows().options().delta_bytes as u64 / 2;
         let lost = partition.note_lost_in(&delta.covers);
         self.losses.add(from, id, lost);
         let applied = partition.apply_delta(delta, call.now().wall_ms);

@@ -6,16 +6,11 @@ use netdb_core::clock::RUNS_MAX;
 use netdb_core::placement::Keyspace;
 
 use crate::budget::LogBudget;
-use crate::engine::Piece;
 use crate::injected_fault::InjectedFault;
 
 /// The most keys that one call of [`Expirer::expire`](super::Expirer::expire) touches, so that many expiries at once do
 /// not block the partition for long.
 pub const EXPIRE_KEYS_MAX: usize = 1024;
-
-/// The most rows in one [step](Options::step). Clients and peers wait for a step, and 256 short rows take a
-/// few milliseconds.
-const STEP_ROWS_MAX: usize = 256;
 
 /// Limits and settings of one partition.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +31,8 @@ pub struct Options {
     /// of the partitions that changed.
     pub log_age_max: Duration,
     /// The most bytes of rows in one delta, in one piece of a full sync, and in one step of merging
-    /// a large copy, unless a single row is larger.
+    /// a large copy, unless a single row is larger. Small enough that a peer can apply it between
+    /// two client requests.
     pub delta_bytes: usize,
     /// The most bytes of rows that a full sync keeps in memory. A larger one is staged on disk and
     /// then merged step by step. A smaller one is merged in one batch, while clients wait.
@@ -82,14 +78,6 @@ impl Options {
     #[cfg(not(any(test, feature = "testing")))]
     pub(crate) const fn broken(&self) -> Option<InjectedFault> {
         None
-    }
-
-    /// The size of a delta, and of one step of merging a large copy or of removing a range.
-    pub const fn step(&self) -> Piece {
-        Piece {
-            rows: STEP_ROWS_MAX,
-            bytes: self.delta_bytes,
-        }
     }
 
     /// Whether deleting this many rows as a range is better than one by one.

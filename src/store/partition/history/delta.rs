@@ -7,7 +7,6 @@ use netdb_core::clock::{Clock, DotSet};
 use netdb_core::object::Row;
 
 use super::History;
-use crate::engine::Piece;
 use crate::exchange::{Cover, Delta, Digest, RangeDelete};
 use crate::injected_fault::InjectedFault;
 use crate::partition::table::{is_oversized, row_bytes};
@@ -36,18 +35,6 @@ impl History<'_> {
     /// ordered by their smallest missing dot, and the peer's next digest serves as the cursor. Rows
     /// that would tell the peer nothing new are left out, their dots are not: see `frontier`.
     pub fn delta(&self, digest: &Digest) -> DeltaAnswer {
-        self.delta_within(digest, self.rows.options().step())
-    }
-
-    /// A [`delta`](Self::delta) that only its bytes limit, for a peer to which each delta costs a long
-    /// round trip.
-    pub fn long_delta(&self, digest: &Digest) -> DeltaAnswer {
-        let mut limit = self.rows.options().step();
-        limit.rows = usize::MAX;
-        self.delta_within(digest, limit)
-    }
-
-    fn delta_within(&self, digest: &Digest, limit: Piece) -> DeltaAnswer {
         if digest.partition != self.rows.id() {
             return DeltaAnswer::Nothing;
         }
@@ -81,7 +68,7 @@ impl History<'_> {
                     chunk.voids.insert(dot);
                 }
                 Some(key) if chunk.seen.contains(key) => {}
-                Some(key) => self.take_group(key, digest, limit, &mut chunk),
+                Some(key) => self.take_group(key, digest, &mut chunk),
             }
             if chunk.more {
                 break;
@@ -100,13 +87,7 @@ impl History<'_> {
     }
 
     /// Adds the row and the dots of `key` unless the delta is full.
-    fn take_group<'a>(
-        &'a self,
-        key: &'a [u8],
-        digest: &Digest,
-        limit: Piece,
-        chunk: &mut Chunk<'a>,
-    ) {
+    fn take_group<'a>(&'a self, key: &'a [u8], digest: &Digest, chunk: &mut Chunk<'a>) {
         let mut frontier = self.log.frontier(key);
         let knows = chunk.agrees && frontier.all(|dot| digest.clock.contains(dot));
         let row = if knows {
@@ -125,9 +106,7 @@ impl History<'_> {
             return;
         };
         let bytes = bytes(&row);
-        if chunk.covers.len() >= limit.rows
-            || !chunk.covers.is_empty() && chunk.bytes + bytes > limit.bytes
-        {
+        if !chunk.covers.is_empty() && chunk.bytes + bytes > self.rows.options().delta_bytes {
             chunk.more = true;
             return;
         }

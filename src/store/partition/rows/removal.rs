@@ -13,6 +13,9 @@ use crate::engine::Piece;
 use crate::exchange::{NameRange, RangeDelete};
 use crate::partition::sync::shelf::RANGE;
 
+/// Rows removed per step. Clients and peers wait for one step at most.
+const ROWS_MAX: usize = 256;
+
 /// Most rows that are searched for survivors which the log does not name. That holds the partition for
 /// some tens of milliseconds.
 const SEARCHED_MAX: u64 = 32_768;
@@ -84,8 +87,12 @@ impl Rows {
         let Some(removing) = &self.removing else {
             return Ok(TakenIn::Nothing);
         };
+        let piece = Piece {
+            rows: ROWS_MAX,
+            bytes: self.options.delta_bytes,
+        };
         let reader = self.engine.reader();
-        let found = reader.rows(self.id, Some(removing.after()), self.options.step())?;
+        let found = reader.rows(self.id, Some(removing.after()), piece)?;
         let last = found.last().map(|(key, _)| key.clone());
         let last = last.filter(|last| removing.deleted().range.contains(last));
         let (mut rows, mut before) = (Vec::new(), Vec::new());

@@ -25,7 +25,8 @@ use netdb_core::object::Row;
 use super::Rows;
 use super::arrival::{Arrival, TakenIn};
 use crate::derived::{Index, IndexChange};
-use crate::engine::{Batch, Unfinished};
+use crate::engine::Unfinished;
+use crate::engine::{Batch, Piece};
 use crate::injected_fault::InjectedFault;
 use crate::partition::applied::Applied;
 use crate::partition::rows::advance::Advance;
@@ -34,6 +35,9 @@ use crate::partition::sync::shelf::Shelf;
 use crate::partition::sync::stage::Aside;
 use crate::{Refusal, StoreError};
 use netdb_core::clock::HybridClock;
+
+/// Rows merged per step, fewer if they are long. Clients and peers wait for one step at most.
+const ROWS_MAX: usize = 256;
 
 /// Rows removed per step.
 const CLEARED_MAX: usize = 1024;
@@ -105,7 +109,10 @@ impl Rows {
             self.shelves.clear_some()?;
             return Ok(TakenIn::Nothing);
         };
-        let piece = self.options.step();
+        let piece = Piece {
+            rows: ROWS_MAX,
+            bytes: self.options.delta_bytes,
+        };
         // After the last rows, the caller joins the clock: see `end_arrival`.
         let Some((keys, next)) = arrival.next_keys(self.engine.reader(), self.id, piece)? else {
             return Ok(TakenIn::Some);

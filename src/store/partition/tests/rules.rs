@@ -302,26 +302,6 @@ fn an_opening_that_never_wrote_leaves_no_actor() {
     assert_eq!(a.partition.stats().actors, 2);
 }
 
-/// Thousands of short rows fit the bytes of one delta, and their merge once held clients up for 0.1 s.
-#[test]
-fn a_delta_of_short_rows_is_one_step_unless_it_is_for_a_far_peer() {
-    let (mut a, mut b) = (replica(1), replica(2));
-    let step = options().step().rows;
-    for key in (0..2 * step).map(|at| Bytes::from(at.to_string())) {
-        let write = a.partition.writer().write(key, put("v"), None, NOON_MS);
-        write.unwrap();
-    }
-    let digest = b.partition.digest();
-    let DeltaAnswer::Delta(long) = a.partition.history().long_delta(&digest) else {
-        panic!("the log has all writes");
-    };
-    assert_eq!((long.rows.len(), long.more), (2 * step, false));
-    let short = a.delta_for(&digest);
-    assert_eq!((short.rows.len(), short.more), (step, true));
-    b.pull(&a);
-    assert_eq!(b.partition.digest().clock, a.partition.digest().clock);
-}
-
 /// A full sync transfers a whole partition in many pieces, each of which may be repeated.
 #[test]
 fn a_full_sync_in_many_pieces_brings_everything() {
