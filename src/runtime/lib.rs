@@ -141,7 +141,7 @@ pub use requests::batch::RequestBatch;
 pub use requests::command_copies::CommandCopies;
 pub use requests::delivery::ItemDelivery;
 pub use requests::long_commands::UnderWay;
-pub use requests::moment::{ReadMoment, SNAPSHOT_LOST, SnapshotReader};
+pub use requests::moment::{ReadMoment, SNAPSHOT_SPOILED, SnapshotReader};
 pub use requests::replicas::{Goal, ProgressError, Reached};
 #[cfg(feature = "testing")]
 pub use requests::stand_in::StandIn;

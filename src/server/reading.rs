@@ -28,9 +28,12 @@ use crate::outcome::{Wait, Work};
 use crate::spec::{Args, CommandFlags, Context, Keys, Outcome, Spec};
 use crate::survey::snapshots::{NoSnapshot, RemoteSnapshot};
 
-/// Most snapshots of one command. A snapshot is lost if its owner fails, or if writes replace more rows than
-/// it may keep.
-const SNAPSHOTS_MAX: usize = 4;
+/// Most snapshots of one command that writes may spoil. Further ones would be spoiled too, so the command then
+/// reads the live copies.
+const SPOILED_MAX: usize = 4;
+
+/// Most snapshots of one command whose owners may fall silent, which takes about a minute. The command then fails.
+const SILENCES_MAX: usize = 100;
 
 /// How often a command asks the owners for a snapshot, and the pause in between. The command then fails
 /// after about ten seconds, as a single read does. A time would also count a pause of this process.
@@ -130,9 +133,10 @@ impl PendingRead {
         }
         let (node, ids, mut first) = (&source.node, &source.partitions, Some(run));
         let copies = CommandCopies::of(node.requests(), ids.clone());
-        for lost in 0..SNAPSHOTS_MAX {
+        let (mut spoiled, mut silences) = (0, 0);
+        while spoiled < SPOILED_MAX {
             // On a starved machine every owner misses heartbeats, and each snapshot would be lost.
-            let patience = if lost > 0 {
+            let patience = if silences > 0 {
                 Patience::Full
             } else {
                 Patience::OneHeartbeat
@@ -154,8 +158,13 @@ impl PendingRead {
                 moment = moment.again(wall_ms, ids, reader(wall_ms));
                 self.run_on(&node.at(&moment)).await
             };
-            if moment.is_kept() {
-                return answer;
+            match moment.loss() {
+                None if moment.is_kept() => return answer,
+                Some(RequestError::OwnerSilent { .. }) if silences < SILENCES_MAX => silences += 1,
+                Some(silent @ RequestError::OwnerSilent { .. }) => {
+                    return Err(silent.clone().into());
+                }
+                _ => spoiled += 1,
             }
         }
         match first {

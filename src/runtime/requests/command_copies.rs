@@ -11,7 +11,7 @@ use netdb_node::{Holder, ReadSnapshot, SnapshotTerms};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::moment::{SNAPSHOT_LOST, SnapshotReader};
+use super::moment::{SNAPSHOT_SPOILED, SnapshotReader};
 use super::{Requests, Submitted};
 use crate::system::background::aside;
 
@@ -127,7 +127,7 @@ impl<'a> CommandCopies<'a> {
         };
         Box::new(move |request| {
             let read = || path.plane.near_disk(|| snapshot.lock().read(now, request));
-            Submitted::Ready(aside(path.store.reads_slowly(), read).unwrap_or(SNAPSHOT_LOST))
+            Submitted::Ready(aside(path.store.reads_slowly(), read).unwrap_or(SNAPSHOT_SPOILED))
         })
     }
 
@@ -166,7 +166,9 @@ impl<'a> CommandCopies<'a> {
     /// other owners are about to be ready.
     pub fn may_be_ready_soon(&self) -> bool {
         let coordinator = self.requests.path.node.coordinator();
-        coordinator.can_snapshot_soon(&self.partitions) || coordinator.is_waking()
+        coordinator.can_snapshot_soon(&self.partitions)
+            || coordinator.is_waking()
+            || coordinator.awaits_links() && self.other_owners().is_empty()
     }
 
     /// Whether an owner has warned that its copies may lack acknowledged writes.

@@ -8,17 +8,18 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use netdb_core::placement::PartitionId;
+use netdb_node::request::RequestError::{Interrupted, OwnerSilent};
 use netdb_node::request::{Reply, Request, RequestError};
 
 use super::{Requests, Submitted, reply_of};
 use crate::counters::is_lookup;
 
-/// Answers reads from a snapshot, here or on another node. Once the snapshot is lost, every reply is
-/// [`SNAPSHOT_LOST`].
+/// Answers reads from a snapshot, here or on another node. A read that fails with [`SNAPSHOT_SPOILED`] or
+/// [`OwnerSilent`] has lost the snapshot.
 pub type SnapshotReader = Box<dyn Fn(Request) -> Submitted + Send + Sync>;
 
-/// The reply from a snapshot that is spoiled, or whose node has failed.
-pub const SNAPSHOT_LOST: Reply = Reply::Failed(RequestError::Interrupted);
+/// The reply from a snapshot that cannot answer, as after writes have replaced more rows than it may keep.
+pub const SNAPSHOT_SPOILED: Reply = Reply::Failed(Interrupted);
 
 /// The state of the data that one run of a reading command sees.
 pub struct ReadMoment {
@@ -29,7 +30,8 @@ pub struct ReadMoment {
     counted: usize,
     /// Whether a read may have seen another state than that of the moment.
     is_missed: AtomicBool,
-    is_lost: AtomicBool,
+    /// The failure of the first read that has lost the snapshot.
+    loss: OnceLock<RequestError>,
     /// The sorted partitions of the snapshot, and its reader.
     snapshot: OnceLock<(Vec<PartitionId>, SnapshotReader)>,
 }
@@ -47,7 +49,7 @@ impl ReadMoment {
             counted: 0,
             // The epoch may have begun in the middle of a bundle.
             is_missed: commits.has_committed_since(mark).into(),
-            is_lost: false.into(),
+            loss: OnceLock::new(),
             snapshot: OnceLock::new(),
         })
     }
@@ -60,7 +62,7 @@ impl ReadMoment {
             reads: AtomicUsize::new(0),
             counted: self.counted.max(self.reads.load(Relaxed)),
             is_missed: false.into(),
-            is_lost: false.into(),
+            loss: OnceLock::new(),
             snapshot: (ids.to_vec(), reader).into(),
         })
     }
@@ -77,7 +79,12 @@ impl ReadMoment {
 
     /// Whether all reads so far have seen one state.
     pub fn is_kept(&self) -> bool {
-        !(self.is_lost.load(Relaxed) || self.has_several_reads() && self.is_missed.load(Relaxed))
+        self.loss().is_none() && !(self.has_several_reads() && self.is_missed.load(Relaxed))
+    }
+
+    /// Why the snapshot was lost, if it was.
+    pub fn loss(&self) -> Option<&RequestError> {
+        self.loss.get()
     }
 
     /// Notes that the live copies do not show one state.
@@ -125,7 +132,9 @@ impl ReadMoment {
         let is_new = self.reads.fetch_add(1, Relaxed) >= self.counted;
         let is_lookup = is_lookup(&request);
         let note = move |moment: &Self, requests: Requests<'_>, reply: Reply| {
-            moment.is_lost.fetch_or(reply == SNAPSHOT_LOST, Relaxed);
+            if let Reply::Failed(error @ (Interrupted | OwnerSilent { .. })) = &reply {
+                moment.loss.get_or_init(|| error.clone());
+            }
             if is_new {
                 requests.path.counters.looked_up(is_lookup, &reply);
             }

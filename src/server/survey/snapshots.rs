@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use netdb_core::clock::NodeId;
 use netdb_node::SnapshotTerms;
-use netdb_node::request::Request;
+use netdb_node::request::{Reply, Request, RequestError};
 use netdb_runtime::{
-    CommandCopies, Handle, Patience, SNAPSHOT_LOST, SnapshotReader, Submitted, Survey,
-    SurveyReturn, own_task, reply_of,
+    CommandCopies, Handle, Patience, SNAPSHOT_SPOILED, SnapshotReader, Submitted, Survey,
+    SurveyResult, SurveyReturn, own_task, reply_of,
 };
 use parking_lot::Mutex;
 use rand::RngExt;
@@ -127,16 +127,17 @@ impl RemoteSnapshot {
         let remote = Self { node, owner, id };
         let opening = remote.ask(SnapshotStep::Open(terms, needs_lease));
         match answer(opening, Patience::OneHeartbeat).await {
-            Some(MemberAnswer::Done) => {}
-            Some(_) => return Err(NoSnapshot::Unable),
-            None => return Err(NoSnapshot::NotYet),
+            Ok(Some(MemberAnswer::Done)) => {}
+            Ok(_) => return Err(NoSnapshot::Unable),
+            Err(_) => return Err(NoSnapshot::NotYet),
         }
         Ok(Box::new(move |request| {
             let asked = remote.ask(SnapshotStep::Read(request.into()));
             Submitted::Waiting(reply_of(async move {
                 match answer(asked, patience).await {
-                    Some(MemberAnswer::Reply(reply)) => reply,
-                    _ => SNAPSHOT_LOST,
+                    Ok(Some(MemberAnswer::Reply(reply))) => reply,
+                    Ok(_) => SNAPSHOT_SPOILED,
+                    Err(silent) => Reply::Failed(silent),
                 }
             }))
         }))
@@ -153,6 +154,16 @@ impl Drop for RemoteSnapshot {
     }
 }
 
-async fn answer(asked: Option<Survey>, patience: Patience) -> Option<MemberAnswer> {
-    answers_of(&asked?.result_with(patience).await).ok()?.pop()
+/// The owner's answer; none if that is a failure, as for a reply that fits into no frame.
+async fn answer(
+    asked: Option<Survey>,
+    patience: Patience,
+) -> Result<Option<MemberAnswer>, RequestError> {
+    let result = match asked {
+        Some(survey) => survey.result_with(patience).await,
+        None => SurveyResult::default(),
+    };
+    let waited = result.waited;
+    let last = |mut all: Vec<_>| all.pop().ok_or(RequestError::OwnerSilent { waited });
+    answers_of(&result).ok().map(last).transpose()
 }

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use netdb_resp::Value;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::client::{fields, text};
-use crate::support::reshard::settled_cluster;
+use crate::support::reshard::{owners, settled_cluster};
 use crate::support::{Connection, LATER, Node, call, eventually, same};
 
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -617,4 +618,51 @@ fn long_reads_see_one_moment_through_a_node_without_a_copy() {
         members.len() == 3_002 && members.first() != members.last()
     };
     check_reads_beside(nodes, 300, swap, "ZRANGE ranks 0 -1", is_whole);
+}
+
+/// Each stall takes the snapshot from the reader, which once went on without a snapshot after the fourth. The
+/// long stall also closes the links, and leaves the reader no owner to ask.
+#[test]
+fn long_reads_see_one_moment_of_an_owner_that_keeps_stalling() {
+    let cluster = settled_cluster(3, 1);
+    let names = owners(&cluster.nodes[0], "ranks").1;
+    let is_owner = |node: &&Node| names.contains(&node.name);
+    let (with, without): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(is_owner);
+    let (owner, guest) = (with[0], without[0]);
+    let pairs = (0..20_000).flat_map(|member| ["0".to_owned(), member.to_string()]);
+    call_with(owner, &["ZADD", "ranks"], pairs);
+    call(owner, "ZADD ranks -1 first 1 last");
+    let read = |mut reader: Connection| {
+        match reader.call(&["ZRANGE", "ranks", "0", "-1", "WITHSCORES"])? {
+            Value::Error(error) => return Err(error.to_string()),
+            reply => {
+                let scores = fields(reply)?;
+                assert_eq!(scores["first"], format!("-{}", scores["last"]));
+            }
+        }
+        Ok(())
+    };
+    for stalls_ms in [&[800; 6][..], &[2_400]] {
+        let (reader, mut writer) = (guest.connect(), owner.connect());
+        thread::scope(|scope| {
+            // The only owner is away, so this read may fail.
+            let reading = scope.spawn(|| drop(read(reader)));
+            scope.spawn(move || {
+                for round in (2..).take_while(|_| !reading.is_finished()) {
+                    let (low, high) = (format!("-{round}"), format!("{round}"));
+                    let widen = ["ZADD", "ranks", &low, "first", &high, "last"];
+                    writer.call(&widen).expect("a reply");
+                }
+            });
+            for stall_ms in stalls_ms {
+                thread::sleep(Duration::from_millis(20));
+                owner.signal("STOP");
+                thread::sleep(Duration::from_millis(*stall_ms));
+                owner.signal("CONT");
+            }
+        });
+        eventually("a read from the running owner", LATER, || {
+            read(guest.connect())
+        });
+    }
 }
