@@ -366,11 +366,10 @@ fn successor(
     // A report may come from a member that this node cannot send to.
     let reached = fit_voters(raft, standings).filter(|(id, _)| context.reaches(*id));
     // The entries of a member with a backlog would name writes that no other voter has yet (R99).
-    let mut ahead = seat.lead.as_ref()?.members_with_backlog(context);
-    ahead.retain(|_| !context.breaks(InjectedFault::HandOverToBacklog));
-    let all = reached
-        .filter(|(id, _)| !ahead.contains(id))
-        .filter_map(reason);
+    let lead = seat.lead.as_ref()?;
+    let is_ahead =
+        |id| lead.has_backlog_at(context, id) && !context.breaks(InjectedFault::HandOverToBacklog);
+    let all = reached.filter(|(id, _)| !is_ahead(*id)).filter_map(reason);
     let best = all.reduce(|best, one| if is_better(&one, &best) { one } else { best });
     best.map(|(id, _, reason)| (id, reason))
 }

@@ -75,13 +75,12 @@ impl Gathering {
         self.gathered.contains(&member)
     }
 
-    /// The members whose writes take long to fetch, if the primary has a majority without them.
-    pub(crate) fn members_with_backlog(&self, context: &StepContext<'_>) -> Vec<NodeId> {
+    /// Whether a member's writes take long to fetch, and the primary has a majority without that member.
+    pub(crate) fn has_backlog_at(&self, context: &StepContext<'_>, member: NodeId) -> bool {
         let has_majority = self.gathered.len() >= context.owners.size() / 2;
         let is_long =
             |open: &Ungathered| open.wait.is_some() && context.has_passed(PATIENCE, open.since);
-        let long = (self.open.iter()).filter(|(_, open)| has_majority && is_long(open));
-        long.map(|(id, _)| *id).collect()
+        has_majority && self.open.get(&member).is_some_and(is_long)
     }
 
     /// Whether the primary is still fetching the writes that a member had when it became reachable.

@@ -246,9 +246,9 @@ impl Leadership {
         self.gathering.has_writes_of(member)
     }
 
-    /// The members that have returned with many writes, which this node is still fetching.
-    pub(crate) fn members_with_backlog(&self, context: &StepContext<'_>) -> Vec<NodeId> {
-        self.gathering.members_with_backlog(context)
+    /// Whether a member has returned with many writes, which this node is still fetching.
+    pub(crate) fn has_backlog_at(&self, context: &StepContext<'_>, member: NodeId) -> bool {
+        self.gathering.has_backlog_at(context, member)
     }
 
     /// The extra time that the running turn gets for its writes.
@@ -367,7 +367,7 @@ impl Leadership {
         let (index, since) = self.probe;
         if !context.is_whole
             || !context.has_passed(LATE_AFTER, since)
-            || self.members_with_backlog(context).is_empty()
+            || !(context.owners.owners.iter()).any(|id| self.has_backlog_at(context, *id))
             || context.breaks(InjectedFault::OutrunFollowers)
         {
             return;
