@@ -186,36 +186,32 @@ impl RaftGroup {
             return;
         }
         let successor = successor(context, seat, &self.standings, self.fitness.0);
-        let GroupSeat {
-            raft,
-            duties,
-            lead: Some(lead),
-            ..
-        } = seat
-        else {
-            return;
-        };
-        duties
-            .trial
-            .take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
-        let may_take_over = |(to, reason): &(NodeId, HandoverReason)| {
-            // Decisions would wait while this node fetched the plain writes of the next primary, or the
-            // reverse. So the next primary must first store an entry that names all plain writes here.
-            *reason != HandoverReason::Preferred
-                || lead.has_writes_of(*to) && {
-                    let (_, index) = *duties
-                        .trial
-                        .get_or_insert_with(|| (*to, lead.append_trial(context, raft)));
-                    let follower = raft.follower(*to);
-                    follower.is_some_and(|follower| follower.stored() >= index)
-                }
-        };
-        if let Some((to, reason)) = successor.filter(may_take_over) {
+        if let Some((to, reason)) = seat.try_out(context, successor) {
             context.note(GroupNote::HandsOver { to, reason });
-            (duties.successor, duties.trial) = (Some((to, context.awake, false)), None);
-        } else if raft.may_change_voters() {
-            change_voters(context, raft, &self.standings, needs_majority);
+            (seat.duties.successor, seat.duties.trial) = (Some((to, context.awake, false)), None);
+        } else if seat.raft.may_change_voters() {
+            change_voters(context, &mut seat.raft, &self.standings, needs_majority);
         }
+    }
+}
+
+impl GroupSeat {
+    /// Returns the `successor` if that voter may take over now.
+    fn try_out(
+        &mut self,
+        context: &mut StepContext<'_>,
+        successor: Option<(NodeId, HandoverReason)>,
+    ) -> Option<(NodeId, HandoverReason)> {
+        let (raft, trial, lead) = (&mut self.raft, &mut self.duties.trial, self.lead.as_mut()?);
+        trial.take_if(|(id, _)| successor != Some((*id, HandoverReason::Preferred)));
+        let Some((to, HandoverReason::Preferred)) = successor else {
+            return successor;
+        };
+        // Decisions would wait while this node fetched the plain writes of the next primary, or the
+        // reverse. So the next primary must first store an entry that names all plain writes here.
+        lead.has_writes_of(to).then_some(())?;
+        let (_, index) = *trial.get_or_insert_with(|| (to, lead.append_trial(context, raft)));
+        successor.filter(|_| raft.follower(to).is_some_and(|of| of.stored() >= index))
     }
 }
 
