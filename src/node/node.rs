@@ -422,7 +422,8 @@ impl Node {
             PeerMessage::Push { .. } | PeerMessage::RangeDelete { .. } => {
                 invariant!(false, "`receive_each` takes the writes")
             }
-            // These dots arrive alone only behind a long push, which never waits for other writes.
+            // `AboveGaps` belongs to the push before it. It comes by itself only if that push was too long
+            // for a bundle, and the referee holds no such push back.
             PeerMessage::AboveGaps(_) => {}
             PeerMessage::Bundle(parts) => self.receive_bundle(call, from, parts),
             PeerMessage::Pushed(question, correction) => {

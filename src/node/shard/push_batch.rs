@@ -45,7 +45,8 @@ impl ReceivedPush {
     ) -> bool {
         let mut others =
             (self.push.context.iter()).filter(|(actor, _)| *actor != self.push.dot.actor);
-        // The writes in a gap may be lost for ever, so of each run above a gap only its last dot counts.
+        // The writer's clock may have gaps, whose writes may be lost for ever. Beyond a gap, the copy
+        // therefore needs only the last write that the writer has named.
         let mut tops = self.above_gaps.iter().flat_map(|tops| tops.runs());
         others.all(|(actor, n)| clock.base(actor) >= n || !is_awaited(actor.node))
             && tops.all(|(actor, _, n)| clock.contains(Dot { actor, n }) || !is_awaited(actor.node))
