@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::clock::{Dot, DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Grant, SnapshotProgress, WriteWait};
@@ -67,10 +67,41 @@ struct Word {
     /// The writes of that snapshot that the copies lack, and since when they have lacked any.
     wait: WriteWait,
     lacking_since: Instant,
+    /// The writes of an earlier snapshot that have not come in [`UNPROMISED_SNAPSHOT_MAX`], and are still lacking.
+    backlog: WriteWait,
     /// The latest arrival of a request for which the copies are current. `lacking_current_until`
     /// applies to the copies that lack writes of the snapshot.
     current_until: Option<Instant>,
     lacking_current_until: Option<Instant>,
+}
+
+impl Word {
+    /// For how long the copies may try to reach a snapshot before the giver is asked for a new one.
+    fn snapshot_max(&self) -> Duration {
+        match self.refused_since {
+            None => SNAPSHOT_MAX,
+            Some(_) if self.backlog.lacking().is_empty() => UNPROMISED_SNAPSHOT_MAX,
+            // No snapshot is reached before the backlog, and the other copies need a new one for each request.
+            Some(_) => Duration::ZERO,
+        }
+    }
+
+    /// Replaces the snapshot by one whose `lacking` writes are awaited from now on.
+    fn await_snapshot(&mut self, now: Instant, id: u64, lacking: WriteWait) {
+        if self.wait.lacking().is_empty() {
+            (self.lacking_current_until, self.lacking_since) = (self.current_until, now);
+        }
+        let is_overdue = |(_, came)| now.since(came) >= UNPROMISED_SNAPSHOT_MAX;
+        let was_overdue = self.snapshot.replace((id, now)).is_some_and(is_overdue);
+        let abandoned = std::mem::replace(&mut self.wait, lacking);
+        if was_overdue {
+            self.backlog = abandoned;
+        }
+        self.backlog.prune(&|id, dots| {
+            let mut last_dots = dots.runs().map(|(actor, _, n)| Dot { actor, n });
+            (self.wait.lacking().get(&id)).is_some_and(|all| last_dots.any(|dot| all.contains(dot)))
+        });
+    }
 }
 
 impl Giver {
@@ -141,14 +172,10 @@ impl Giver {
             self.is_late |= self.silence >= late_after;
         }
         self.asked = Some(now);
-        let age_max = match self.word.refused_since {
-            Some(_) => UNPROMISED_SNAPSHOT_MAX,
-            None => SNAPSHOT_MAX,
-        };
         let (id, came) = self.word.snapshot.unzip();
         let progress = match came.filter(|_| !self.lacking().is_empty()) {
             None => SnapshotProgress::Reached,
-            Some(came) if now.since(came) < age_max => SnapshotProgress::Fetching,
+            Some(came) if now.since(came) < self.word.snapshot_max() => SnapshotProgress::Fetching,
             Some(_) => SnapshotProgress::Abandoned,
         };
         (id, progress)
@@ -222,10 +249,7 @@ impl Giver {
         }
         let until = Some(if grant.is_promise { end } else { start });
         if let Some((id, lacking)) = grant.snapshot.zip(lacking) {
-            if word.wait.lacking().is_empty() {
-                (word.lacking_current_until, word.lacking_since) = (word.current_until, now);
-            }
-            (word.snapshot, word.wait) = (Some((id, now)), lacking);
+            word.await_snapshot(now, id, lacking);
             word.current_until = until.max(word.lacking_current_until);
         } else if grant.is_promise && grant.snapshot == word.snapshot.map(|(id, _)| id) {
             word.current_until = word.current_until.max(until);
@@ -302,7 +326,8 @@ fn are_of_one_process(epoch: u64, other: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use netdb_replication::LATE_AFTER;
+    use netdb_core::clock::ActorId;
+    use netdb_replication::{LATE_AFTER, OwnerSets};
 
     use super::*;
 
@@ -321,6 +346,37 @@ mod tests {
         assert_eq!(stalls, [false, false, true, true]);
         let renewals = FORGIVEN_AFTER.div_duration_f64(RENEWAL) as usize;
         assert_eq!((0..renewals).map(|_| answer_after(1)).last(), Some(false));
+    }
+
+    /// Each request of a node that was fetching a backlog once waited up to 400 ms for the next snapshot.
+    #[test]
+    fn a_snapshot_without_a_promise_is_replaced_at_once_only_beside_a_backlog() {
+        use SnapshotProgress::{Abandoned, Fetching};
+        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
+        let (node, mut giver) = (NodeId(1), Giver::default());
+        let actor = ActorId {
+            node,
+            incarnation: 1,
+        };
+        let mut progress_after = |ms, lacked: &[u64]| {
+            let grant = Grant {
+                snapshot: Some(ms),
+                copies: None,
+                former_owners: OwnerSets::new(),
+                is_promise: false,
+                is_recovering: false,
+                excused: Default::default(),
+            };
+            let dots = lacked.iter().map(|&n| Dot { actor, n }).collect();
+            let lacking = WriteWait::new(at(ms), [(PartitionId(0), dots)]);
+            giver.take(at(ms), at(ms), &grant, Some(lacking));
+            giver.ask(at(ms + 10), LATE_AFTER).1
+        };
+        assert_eq!(progress_after(0, &[1, 2]), Fetching);
+        assert_eq!(progress_after(400, &[1, 2, 3]), Abandoned);
+        assert_eq!(progress_after(410, &[2, 3, 4]), Abandoned);
+        // The backlog has come. The later writes may be on their way, and so get their time.
+        assert_eq!(progress_after(420, &[3, 4, 5]), Fetching);
     }
 
     #[test]
