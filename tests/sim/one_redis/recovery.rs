@@ -375,12 +375,9 @@ impl World {
     fn write_in_isolation(&mut self, nodes: &[usize], key: &Bytes) -> Played {
         self.strike(nodes[0], Strike::CutOff, Duration::from_secs(6));
         for _ in 0..100 {
-            for node in nodes {
-                let request = Push.request(key.clone());
-                self.with_data(*node, |data, now, effects| {
-                    data.submit(now, request, Consistency::default(), || IGNORED, effects);
-                });
-            }
+            nodes
+                .iter()
+                .for_each(|node| self.push_unawaited(*node, key));
             self.pass(50)?;
         }
         Ok(())
@@ -390,15 +387,18 @@ impl World {
     fn miss_pushes(&mut self, node: usize, writer: usize) -> Played {
         let key = self.neighbour_key();
         self.net.leak = rows_are_lost(node);
-        for _ in 0..100 {
-            self.with_data(writer, |data, now, effects| {
-                let request = Push.request(key.clone());
-                data.submit(now, request, Consistency::default(), || IGNORED, effects);
-            });
-        }
+        (0..100).for_each(|_| self.push_unawaited(writer, &key));
         self.pass(700)?;
         self.net.leak = None;
         Ok(())
+    }
+
+    /// Pushes an item through a node, and ignores the reply.
+    fn push_unawaited(&mut self, node: usize, key: &Bytes) {
+        let request = Push.request(key.clone());
+        self.with_data(node, |data, now, effects| {
+            data.submit(now, request, Consistency::default(), || IGNORED, effects);
+        });
     }
 }
 
