@@ -155,8 +155,9 @@ impl Leadership {
             self.refuse(&queued, RequestError::NoSeed { waited });
         }
         let is_old = |queued: &mut QueuedProposal| context.has_passed(queued_max, queued.came);
-        // A request does not time out while a large key is removed, or while the primary fetches a backlog that
-        // the request needs (R100). Both end by themselves, and Redis too lets clients wait for a removal.
+        // No request times out while a large key is removed, while the primary fetches a backlog from the request's
+        // node, or while any copy here is far behind (R100). All these waits end by themselves, and Redis too lets
+        // clients wait for a removal.
         if !is_stuck && self.parked.iter_mut().any(is_old) {
             let is_removing = context.replica.any_copy(|copy| copy.rows().is_removing());
             let is_far_behind = context.is_far_behind();
