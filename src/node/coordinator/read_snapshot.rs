@@ -61,11 +61,6 @@ impl Coordinator {
         self.copies.leases().is_waking()
     }
 
-    /// Whether a command that reaches no owner should wait for a link (R78).
-    pub fn awaits_links(&self) -> bool {
-        self.copies.leases().awaits_links()
-    }
-
     /// A snapshot for a command that has `arrived` then. None unless each copy would answer a single read
     /// of that command at once. The caller must hold no shard lock, and no bundle may be half applied.
     pub fn read_snapshot(&self, terms: &SnapshotTerms, arrived: Instant) -> Option<ReadSnapshot> {

@@ -119,6 +119,11 @@ impl Copies {
         self.leases().running_since(now)
     }
 
+    /// Whether a command that reaches no owner should wait for a link (R78).
+    pub fn awaits_links(&self) -> bool {
+        self.leases().awaits_links()
+    }
+
     /// Which copies may lack a part of a bundle.
     pub fn bundle_parts(&self) -> &BundleParts {
         &self.bundle_parts

@@ -165,10 +165,10 @@ impl<'a> CommandCopies<'a> {
     /// Whether another attempt at a snapshot is worth a short wait, because these copies or the links to
     /// other owners are about to be ready.
     pub fn may_be_ready_soon(&self) -> bool {
-        let coordinator = self.requests.path.node.coordinator();
-        coordinator.can_snapshot_soon(&self.partitions)
-            || coordinator.is_waking()
-            || coordinator.awaits_links() && self.other_owners().is_empty()
+        let node = &self.requests.path.node;
+        node.coordinator().can_snapshot_soon(&self.partitions)
+            || node.coordinator().is_waking()
+            || node.copies().awaits_links() && self.other_owners().is_empty()
     }
 
     /// Whether an owner has warned that its copies may lack acknowledged writes.
