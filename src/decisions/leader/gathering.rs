@@ -83,6 +83,11 @@ impl Gathering {
         has_majority && self.open.get(&member).is_some_and(is_long)
     }
 
+    /// Whether any member [has a backlog](Self::has_backlog_at), be it an owner or not.
+    pub(crate) fn has_backlog(&self, context: &StepContext<'_>) -> bool {
+        self.open.keys().any(|id| self.has_backlog_at(context, *id))
+    }
+
     /// Whether the primary is still fetching the writes that a member had when it became reachable.
     pub(crate) fn is_fetching_from(&self, context: &StepContext<'_>, member: NodeId) -> bool {
         (self.open.get(&member))

@@ -367,7 +367,7 @@ impl Leadership {
         let (index, since) = self.probe;
         if !context.is_whole
             || !context.has_passed(LATE_AFTER, since)
-            || !(context.owners.owners.iter()).any(|id| self.has_backlog_at(context, *id))
+            || !self.gathering.has_backlog(context)
             || context.breaks(InjectedFault::OutrunFollowers)
         {
             return;
