@@ -76,7 +76,7 @@ pub use copies::durability::FsyncBatch;
 pub use copies::read_ahead::Ahead;
 pub use copies::stats::DataStats;
 pub use eviction::Eviction;
-pub use leases::Punctuality;
+pub use leases::{Leases, Punctuality};
 pub use netdb_decisions::{Decisions, Draft, MissingSeeds, TurnLimits};
 pub use netdb_replication as replication;
 pub use node::{Node, NodeParams, Tuning};

@@ -292,7 +292,7 @@ impl Lifecycle {
                     .act(|now, effects| self.node.coordinator().retire(now, effects));
                 // The goodbye is a datagram. A peer that gets it first closes the link unread, and its
                 // writes then wait for the end of this node's lease.
-                holds_within(RETURN_WAIT, || self.node.copies().has_returned_leases()).await;
+                holds_within(RETURN_WAIT, || self.node.copies().leases().has_retired()).await;
                 self.leave().await;
                 self.tasks.end().await;
                 self.plane.close();

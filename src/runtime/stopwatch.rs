@@ -28,6 +28,9 @@ impl Stopwatch {
     /// The time since the start, or since the end of a later stall.
     pub fn elapsed(&self) -> Duration {
         let now = self.clock.now().mono;
-        now.since(self.started.max(self.node.copies().running_since(now)))
+        now.since(
+            self.started
+                .max(self.node.copies().leases().running_since(now)),
+        )
     }
 }

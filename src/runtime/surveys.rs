@@ -366,7 +366,7 @@ impl Surveys {
         let Punctuality {
             lateness,
             between_stalls,
-        } = self.node.copies().punctuality(now, member);
+        } = self.node.copies().leases().punctuality(now, member);
         let is_heard = match (patience, between_stalls) {
             (Patience::OneHeartbeat, _) => silence < SUSPECT_SILENCE_MAX,
             (Patience::ExceptStalling, Some(expected)) => {

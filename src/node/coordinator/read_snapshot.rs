@@ -56,11 +56,6 @@ impl Coordinator {
         self.can_catch_up() && ids.iter().all(is_fit)
     }
 
-    /// Whether links may be down only because this process has stalled.
-    pub fn is_waking(&self) -> bool {
-        self.copies.leases().is_waking()
-    }
-
     /// A snapshot for a command that has `arrived` then. None unless each copy would answer a single read
     /// of that command at once. The caller must hold no shard lock, and no bundle may be half applied.
     pub fn read_snapshot(&self, terms: &SnapshotTerms, arrived: Instant) -> Option<ReadSnapshot> {

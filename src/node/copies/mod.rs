@@ -36,7 +36,7 @@ use self::bundle_parts::BundleParts;
 use self::databases::KnownOrder;
 use self::install_timer::InstallTimer;
 use crate::collections::read::fingerprint;
-use crate::leases::{Leases, Punctuality};
+use crate::leases::Leases;
 use crate::shard::Shard;
 
 /// How long the view must have been stable, with every replica reachable, before dead actors are
@@ -100,28 +100,9 @@ impl Copies {
         &self.gate
     }
 
-    pub(crate) fn leases(&self) -> &Leases {
+    /// The leases, which also know how this node and its links have lately run.
+    pub fn leases(&self) -> &Leases {
         &self.leases
-    }
-
-    /// Whether the other owners know that this node has given its leases back.
-    pub fn has_returned_leases(&self) -> bool {
-        self.leases.has_retired()
-    }
-
-    /// How reliably a member answers this node's requests for a lease.
-    pub fn punctuality(&self, now: Instant, member: NodeId) -> Punctuality {
-        self.leases().punctuality(now, member)
-    }
-
-    /// Since when this process has run without a stall.
-    pub fn running_since(&self, now: Instant) -> Instant {
-        self.leases().running_since(now)
-    }
-
-    /// Whether a command that reaches no owner should wait for a link (R78).
-    pub fn awaits_links(&self) -> bool {
-        self.leases().awaits_links()
     }
 
     /// Which copies may lack a part of a bundle.

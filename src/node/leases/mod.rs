@@ -112,7 +112,7 @@ struct SharedStanding {
 }
 
 /// This node's leases, and those that it has given.
-pub(crate) struct Leases {
+pub struct Leases {
     options: Options,
     partitions: Box<[SharedStanding]>,
     /// The earliest `current_until` of all partitions.
@@ -379,7 +379,8 @@ impl Leases {
         self.state.lock().late()
     }
 
-    pub(crate) fn punctuality(&self, now: Instant, id: NodeId) -> Punctuality {
+    /// How reliably a member answers this node's requests for a lease.
+    pub fn punctuality(&self, now: Instant, id: NodeId) -> Punctuality {
         self.state.lock().punctuality(now, id)
     }
 
@@ -389,7 +390,7 @@ impl Leases {
     }
 
     /// Since when this process has run without a stall. No timeout of a request begins earlier.
-    pub(crate) fn running_since(&self, now: Instant) -> Instant {
+    pub fn running_since(&self, now: Instant) -> Instant {
         if self.breaks(InjectedFault::CountStalledTime) {
             return Instant::ZERO;
         }
@@ -397,7 +398,7 @@ impl Leases {
     }
 
     /// The time that does not count towards an owner's lateness: a stall of this process, and the congestion.
-    pub(crate) fn recent_delay(&self, now: Instant) -> Duration {
+    pub fn recent_delay(&self, now: Instant) -> Duration {
         if self.breaks(InjectedFault::CountStalledTime) {
             return Duration::ZERO;
         }
@@ -410,19 +411,19 @@ impl Leases {
     }
 
     /// By how much the congestion lengthens the timeout of a request.
-    pub(crate) fn extra_timeout(&self) -> Duration {
+    pub fn extra_timeout(&self) -> Duration {
         self.congestion() * TIMEOUT_CONGESTIONS
     }
 
     /// Whether links may be down only because this process has stalled. Peers close their links to such
     /// a node, which needs a moment to open new ones.
-    pub(crate) fn is_waking(&self) -> bool {
+    pub fn is_waking(&self) -> bool {
         self.is_waking.load(Ordering::Acquire)
     }
 
     /// Whether a request that reaches no owner should wait for a link (PROTOCOL R78). Links need a moment
     /// to open after a start, a stall or a reset.
-    pub(crate) fn awaits_links(&self) -> bool {
+    pub fn awaits_links(&self) -> bool {
         self.is_waking() || self.is_linking.load(Ordering::Acquire)
     }
 
@@ -492,7 +493,8 @@ impl Leases {
         self.review(call, LeaseState::retire);
     }
 
-    pub(crate) fn has_retired(&self) -> bool {
+    /// Whether the other owners know that this node has given its leases back.
+    pub fn has_retired(&self) -> bool {
         self.state.lock().has_retired()
     }
 

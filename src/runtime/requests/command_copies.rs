@@ -166,9 +166,10 @@ impl<'a> CommandCopies<'a> {
     /// other owners are about to be ready.
     pub fn may_be_ready_soon(&self) -> bool {
         let node = &self.requests.path.node;
+        let leases = node.copies().leases();
         node.coordinator().can_snapshot_soon(&self.partitions)
-            || node.coordinator().is_waking()
-            || node.copies().awaits_links() && self.other_owners().is_empty()
+            || leases.is_waking()
+            || leases.awaits_links() && self.other_owners().is_empty()
     }
 
     /// Whether an owner has warned that its copies may lack acknowledged writes.
@@ -205,7 +206,7 @@ impl<'a> CommandCopies<'a> {
         // An owner without a link is left out as failed, unless a stall of this process has closed the link.
         lacking.retain(|id| {
             let near = view.group(*id).near();
-            near.reachable_owners.len() == near.owners.len() || !node.coordinator().is_waking()
+            near.reachable_owners.len() == near.owners.len() || !node.copies().leases().is_waking()
         });
         let (deadline, mut told) = (Instant::now() + wait, Vec::new());
         for (id, asked) in requests.ask_progress_nearby(lacking) {

@@ -706,9 +706,9 @@ fn a_node_that_has_returned_its_leases_stops_no_write() {
         world.with_data(node, |data, now, effects| {
             data.coordinator().retire(now, effects)
         });
-        assert!(!world.data(node).copies().has_returned_leases());
+        assert!(!world.data(node).copies().leases().has_retired());
         world.pass(150)?;
-        assert!(world.data(node).copies().has_returned_leases());
+        assert!(world.data(node).copies().leases().has_retired());
         world.crash(node, Disk::Kept);
         let took = world.command(writer, Set(2))?;
         assert!(took < Duration::from_millis(300), "{took:?}");
