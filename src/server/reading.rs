@@ -32,7 +32,8 @@ use crate::survey::snapshots::{NoSnapshot, RemoteSnapshot};
 /// reads the live copies.
 const SPOILED_MAX: usize = 4;
 
-/// Most snapshots of one command whose owners may fall silent, which takes about a minute. The command then fails.
+/// Most snapshots of one command whose owners may fall silent. A starved machine loses only a few, so the
+/// command then fails.
 const SILENCES_MAX: usize = 100;
 
 /// How often a command asks the owners for a snapshot, and the pause in between. The command then fails
@@ -63,15 +64,16 @@ pub(crate) fn read_at_one_moment(
         &mut Context::new(&node, context.shared, context.session),
         args,
     )?;
-    match &first {
+    let wait = match &first {
         // A quorum read of values merges several copies, which have no common moment.
         Outcome::Later(_, Wait::Replies) if consistency.read != ConsistencyLevel::One => {
             return Ok(first);
         }
-        Outcome::Later(_, Wait::Steps) => {}
-        _ if moment.is_kept() => return Ok(first),
-        _ => {}
-    }
+        _ if !moment.is_kept() => Wait::Steps,
+        // An owner's reply to the only read so far may turn out to be a first part.
+        Outcome::Later(_, wait @ (Wait::Steps | Wait::Replies)) => *wait,
+        _ => return Ok(first),
+    };
     let partitions = partitions(context, row, &words);
     // Another owner has the client's earlier writes only if each was acknowledged under leases.
     let may_ask_others = consistency.write != ConsistencyLevel::One
@@ -89,7 +91,7 @@ pub(crate) fn read_at_one_moment(
         may_ask_others,
     };
     let work = read.finish(source, moment, Box::pin(first.settled()));
-    Ok(Outcome::Later(Box::pin(work), Wait::Steps))
+    Ok(Outcome::Later(Box::pin(work), wait))
 }
 
 /// The partitions that a call may read.

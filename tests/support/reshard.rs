@@ -338,6 +338,14 @@ pub fn owners(node: &Node, key: &str) -> (String, Vec<String>) {
     (partition, names.collect())
 }
 
+/// A node that has a copy of a key, and one that has none.
+pub fn owner_and_guest<'a>(cluster: &'a Cluster, key: &str) -> (&'a Node, &'a Node) {
+    let names = owners(&cluster.nodes[0], key).1;
+    let has_copy = |node: &&Node| names.contains(&node.name);
+    let (with, without): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(has_copy);
+    (with[0], without[0])
+}
+
 /// A key's partition, and what a node says of each member that gets its writes.
 pub fn owner_fields(node: &Node, key: &str) -> (String, Vec<Fields>) {
     let answer = node.call(&["NETDB", "OWNERS", key]);

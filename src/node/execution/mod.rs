@@ -29,6 +29,10 @@ use crate::shard::repeats::Repeats;
 use crate::shard::task::{Outcome, Task};
 use crate::shard::wait_queues::{QueueKey, WaitQueues};
 
+/// Most bytes of several values in one reply from a snapshot. The snapshot keeps the other values as they are, so
+/// a short reply costs only a round trip, and does not hold up the link.
+const SNAPSHOT_PART_BYTES_MAX: usize = 4 * 1024 * 1024;
+
 /// Runs requests on one partition.
 pub(crate) struct Executor<'a> {
     target: Target<'a>,
@@ -200,15 +204,19 @@ impl<'a> Executor<'a> {
         read: KeyRead,
     ) -> Result<Reply, RequestError> {
         task.consistency.read = ConsistencyLevel::One;
+        let bytes_max = match self.target {
+            Target::Snapshot(_) => SNAPSHOT_PART_BYTES_MAX,
+            _ => VALUE_BYTES_MAX,
+        };
         let (mut values, mut bytes) = (Vec::with_capacity(keys.len()), 0);
         for key in keys {
             let reply = self.submit(task, read.of(key))?;
             let value = KeyRead::found(reply.ok_or(RequestError::Interrupted)?);
             bytes += value.as_ref().map_or(0, Bytes::len);
-            values.push(value);
-            if bytes >= VALUE_BYTES_MAX {
+            if bytes > bytes_max && !values.is_empty() {
                 break;
             }
+            values.push(value);
         }
         Ok(Reply::Each(values))
     }

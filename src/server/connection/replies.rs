@@ -339,8 +339,8 @@ impl QueuedReply {
     async fn encode(self, protocol: Protocol, exec_lock: &ExecLock, out: &mut BytesMut) {
         match self {
             Self::Node(pending) => encode_reply(pending.wait().await, protocol, out),
-            // Work that only waits for replies needs no guard: it makes no more requests, so it
-            // cannot come between those of a transaction.
+            // Work that only waits for replies needs no guard: it makes no more requests of this
+            // node's copies, so it cannot come between those of a transaction.
             Self::Later(work, Wait::Replies | Wait::Writes) => {
                 encode_result(work.await, protocol, out)
             }

@@ -26,7 +26,7 @@ use crate::primary::program::{TurnProgram, may_work_in_steps};
 /// key by key. A time would also count a pause of this process.
 const LOOKS_MAX: usize = 500;
 
-/// Most keys that an owner reads for another node at one moment. They keep its shard for some milliseconds.
+/// Most keys that an owner reads for another node in one request. They keep its shard for some milliseconds.
 const FORWARDED_KEYS_MAX: usize = 16_384;
 
 /// The pause between two looks at copies that are catching up.
@@ -41,11 +41,10 @@ impl BatchContext<'_, '_> {
         join: fn(Vec<Reply>) -> Value,
     ) -> Result<Outcome, Failure> {
         let node = self.0.node;
-        let go_together = (2..=FORWARDED_KEYS_MAX).contains(&keys.len())
+        let go_together = keys.len() > 1
             && !node.is_in_turn()
             && node.requests().is_sharded()
             && self.0.consistency().read == ConsistencyLevel::One
-            && keys.iter().map(Bytes::len).sum::<usize>() <= KEYS_BYTES_MAX
             && matches!(self.0.partitions_of(&keys)[..], [id] if !node.requests().owns(id));
         if go_together {
             return Ok(self.on_owner(keys, of_each, join));
@@ -54,14 +53,20 @@ impl BatchContext<'_, '_> {
     }
 
     /// Lets an owner read keys of one partition. They travel in one request, so they stay together if the
-    /// owner holds the request, or if another owner is asked.
+    /// owner holds the request, or if another owner is asked. If one request or one reply is too small for
+    /// them, further requests follow, and the command [runs again in a snapshot](crate::reading).
     fn on_owner(&self, keys: Vec<Bytes>, read: KeyRead, join: fn(Vec<Reply>) -> Value) -> Outcome {
         let each = move |keys: &[Bytes]| Request::Each {
-            keys: keys.to_vec(),
+            keys: keys[..fitting_count(keys)].to_vec(),
             read,
         };
         let (first, worker) = (self.submit(each(&keys)), self.0.worker());
-        let wait = Wait::of(std::slice::from_ref(&first));
+        // A later write of the pipeline waits only for the keys that have been sent.
+        let wait = if fitting_count(&keys) == keys.len() {
+            Wait::of(std::slice::from_ref(&first))
+        } else {
+            Wait::Steps
+        };
         Outcome::later(wait, async move {
             let (mut reply, mut replies) = (succeeded(first.wait().await)?, Vec::new());
             while let Reply::Each(values) = reply {
@@ -156,6 +161,17 @@ impl BatchContext<'_, '_> {
         };
         Ok(Outcome::Later(Box::pin(work), Wait::Steps))
     }
+}
+
+/// How many of the first keys fit into one request; at least one.
+fn fitting_count(keys: &[Bytes]) -> usize {
+    let mut bytes = 0;
+    let fits = |key: &&Bytes| {
+        bytes += key.len();
+        bytes <= KEYS_BYTES_MAX
+    };
+    let fitting = keys.iter().take(FORWARDED_KEYS_MAX).take_while(fits);
+    fitting.count().max(1)
 }
 
 /// The copies that a node has of these partitions.

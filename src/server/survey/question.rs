@@ -17,7 +17,7 @@ use crate::failure::Failure;
 use crate::monitoring::{HotKey, KeyUse, MemberLoad};
 use crate::pubsub::subscribers::SubscriptionKind;
 
-/// Most bytes of a question, and of one member's answer: each travels in one frame, as a value does.
+/// Most bytes of a question, and of one member's list: each travels in one frame, as a value does.
 pub const SURVEY_BYTES_MAX: usize = VALUE_BYTES_MAX;
 
 /// A question to a server. Add new variants at the end: a member of an older release then cannot
@@ -139,10 +139,11 @@ impl MemberAnswer {
         counts.fold(0, u64::saturating_add)
     }
 
-    /// The bytes that go to the asker: those of an error, if the answer does not fit into a frame.
+    /// The bytes that go to the asker: those of an error, if a list is too long. The reply from a snapshot is
+    /// bounded by the longest value, which an operator may raise.
     pub(crate) fn encode(&self) -> Option<Bytes> {
         let mut bytes = codec::encode(self).ok()?;
-        if bytes.len() > SURVEY_BYTES_MAX {
+        if bytes.len() > SURVEY_BYTES_MAX && !matches!(self, Self::Reply(_)) {
             let why =
                 format!("ERR the list of a node has more than {SURVEY_BYTES_MAX} bytes: narrow it");
             bytes = codec::encode(&Self::Failed(why)).ok()?;

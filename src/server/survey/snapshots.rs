@@ -154,7 +154,10 @@ impl Drop for RemoteSnapshot {
     }
 }
 
-/// The owner's answer; none if that is a failure, as for a reply that fits into no frame.
+/// The owner's answer; none if the owner has sent an error, or bytes that cannot be read.
+///
+/// # Errors
+/// [`RequestError::OwnerSilent`], if the owner is out of reach, has not answered, or has sent an empty answer.
 async fn answer(
     asked: Option<Survey>,
     patience: Patience,

@@ -9,7 +9,7 @@ use netdb_resp::Value;
 use crate::support::catching_up::torn_reads_after_a_pause;
 use crate::support::client::{Fields, fields, text};
 use crate::support::reshard::{
-    Load, addresses, await_death, await_settled, lost, owners, settled_cluster,
+    Load, addresses, await_death, await_settled, lost, owner_and_guest, owners, settled_cluster,
 };
 use crate::support::{LATER, Node, eventually, finish_within, netdb, same};
 
@@ -28,10 +28,7 @@ fn keys_of(value: Value) -> Vec<String> {
 #[test]
 fn an_mget_under_one_tag_sees_no_part_of_an_mset_through_a_node_without_a_copy() {
     let cluster = settled_cluster(4, 3);
-    let (_, owners) = owners(&cluster.nodes[0], "{tag}");
-    let has_copy = |node: &&Node| owners.contains(&node.name);
-    let (with, without): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(has_copy);
-    let (owner, guest) = (with[0], without[0]);
+    let (owner, guest) = owner_and_guest(&cluster, "{tag}");
 
     owner.put("{tag}empty", "");
     assert_eq!(

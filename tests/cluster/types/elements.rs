@@ -11,7 +11,7 @@ use netdb_resp::Value;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::client::{fields, text};
-use crate::support::reshard::{owners, settled_cluster};
+use crate::support::reshard::{owner_and_guest, settled_cluster};
 use crate::support::{Connection, LATER, Node, call, eventually, same};
 
 const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong kind of value";
@@ -551,8 +551,22 @@ fn check_reads_beside(
     read: &str,
     is_right: impl Fn(&Value) -> bool,
 ) {
+    let all = Vec::from_iter(nodes);
+    check_reads_through(&all, &nodes[1], rounds, writes, read, is_right);
+}
+
+/// Like [`check_reads_beside`], with the given nodes for the reads and for the writes.
+#[track_caller]
+fn check_reads_through(
+    readers: &[&Node],
+    writer: &Node,
+    rounds: usize,
+    writes: impl Fn(usize) -> Vec<String> + Sync,
+    read: &str,
+    is_right: impl Fn(&Value) -> bool,
+) {
     let words = |command: &String| Vec::from_iter(command.split(' ').map(str::to_owned));
-    let mut writer = nodes[1].connect();
+    let mut writer = writer.connect();
     let mut write = |round| {
         writer
             .call_all(&Vec::from_iter(writes(round).iter().map(words)))
@@ -560,7 +574,7 @@ fn check_reads_beside(
     };
     write(0);
     let (mut readers, read) = (
-        Vec::from_iter(nodes.iter().map(Node::connect)),
+        Vec::from_iter(readers.iter().map(|node| node.connect())),
         Vec::from_iter(read.split(' ')),
     );
     thread::scope(|scope| {
@@ -569,7 +583,8 @@ fn check_reads_beside(
             for reader in &mut readers {
                 assert!(
                     is_right(&reader.call(&read).unwrap()),
-                    "{read:?} shows a part of a write"
+                    "{} shows a part of a write",
+                    read[0]
                 );
             }
         }
@@ -620,15 +635,30 @@ fn long_reads_see_one_moment_through_a_node_without_a_copy() {
     check_reads_beside(nodes, 300, swap, "ZRANGE ranks 0 -1", is_whole);
 }
 
+/// The values of the first read fit into no single reply of the owner, and the keys of the second into no
+/// single request.
+#[test]
+fn an_mget_of_any_size_sees_one_moment_through_a_node_without_a_copy() {
+    let cluster = settled_cluster(3, 2);
+    let (owner, guest) = owner_and_guest(&cluster, "{tag}");
+    owner.put("{tag}long", &"x".repeat(1 << 20));
+    owner.put("{tag}short", "x");
+    let write = |round| vec![format!("MSET {{tag}}first {round} {{tag}}last {round}")];
+    for (key, count) in [("{tag}long ", 66), ("{tag}short ", 20_000)] {
+        let read = format!("MGET {{tag}}first {}{{tag}}last", key.repeat(count));
+        check_reads_through(&[guest], owner, 100, write, &read, |reply| {
+            let values = items(reply.clone());
+            values.len() == count + 2 && values.first() == values.last()
+        });
+    }
+}
+
 /// Each stall takes the snapshot from the reader, which once went on without a snapshot after the fourth. The
 /// long stall also closes the links, and leaves the reader no owner to ask.
 #[test]
 fn long_reads_see_one_moment_of_an_owner_that_keeps_stalling() {
     let cluster = settled_cluster(3, 1);
-    let names = owners(&cluster.nodes[0], "ranks").1;
-    let is_owner = |node: &&Node| names.contains(&node.name);
-    let (with, without): (Vec<_>, Vec<_>) = cluster.nodes.iter().partition(is_owner);
-    let (owner, guest) = (with[0], without[0]);
+    let (owner, guest) = owner_and_guest(&cluster, "ranks");
     let pairs = (0..20_000).flat_map(|member| ["0".to_owned(), member.to_string()]);
     call_with(owner, &["ZADD", "ranks"], pairs);
     call(owner, "ZADD ranks -1 first 1 last");
