@@ -601,6 +601,14 @@ impl Node {
     pub fn status(&self) -> Result<Fields, String> {
         fields(self.try_call(&["NETDB", "STATUS"])?)
     }
+
+    /// Waits until the node has links to exactly `count` others.
+    #[track_caller]
+    pub fn await_links(&self, count: usize) {
+        eventually("the number of links", LATER, || {
+            same(self.status()?["links_up"].clone(), count.to_string())
+        });
+    }
 }
 
 impl Drop for Node {

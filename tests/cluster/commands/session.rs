@@ -2,22 +2,12 @@
 
 use netdb_resp::Value;
 
-use crate::support::client::{Connection, fields, text};
+use crate::support::Node;
+use crate::support::client::{Connection, text};
 use crate::support::reshard::settled_cluster;
-use crate::support::{LATER, Node, eventually, same};
 
 fn token(connection: &mut Connection) -> String {
     text(&connection.call(&["NETDB.TOKEN"]).unwrap())
-}
-
-/// Waits until a node has links to exactly `count` others.
-fn await_links(node: &Node, count: &str) {
-    eventually("links", LATER, || {
-        same(
-            fields(node.try_call(&["NETDB", "STATUS"])?)?["links_up"].as_str(),
-            count,
-        )
-    });
 }
 
 #[test]
@@ -59,7 +49,7 @@ fn a_node_that_is_behind_lets_wait_or_says_what_is_missing() {
     for node in [two, three] {
         node.signal("STOP");
     }
-    await_links(one, "0");
+    one.await_links(0);
     for n in 0..100 {
         assert_eq!(
             writer.call(&["SET", &format!("key{n}"), "new"]),

@@ -298,9 +298,7 @@ fn a_node_that_wakes_pops_from_the_first_key_that_has_an_item() {
         let mut client = Sent::to(node, "PING");
         assert_eq!(client.lines(1), "+PONG");
         node.signal("STOP");
-        eventually("the node has lost its link", LATER, || {
-            same(other.status()?["links_up"].as_str(), "1")
-        });
+        other.await_links(1);
         // The backlog of the partition delays the urgent items.
         for _ in 0..6 {
             call(
