@@ -149,11 +149,6 @@ impl LiveSettings {
         }
     }
 
-    /// How long a request waits for other members.
-    pub(crate) fn write_timeout(&self) -> Duration {
-        self.tuning.lock().timeout
-    }
-
     /// Lets clients change the log and the configuration file of `program`. Later calls are
     /// ignored.
     pub fn runs_in(&self, program: Arc<dyn Program>) {

@@ -29,7 +29,6 @@ use tokio::time::{Instant, timeout};
 use crate::base::BaseParts;
 use crate::counters::Counters;
 use crate::gossip::members::Members;
-use crate::settings::LiveSettings;
 use crate::stopwatch::Stopwatch;
 use crate::transport::links::Links;
 use crate::transport::stream::SILENCE_MAX;
@@ -140,7 +139,6 @@ pub struct Surveys {
     node: Arc<Node>,
     members: Arc<Members>,
     links: Arc<Links>,
-    settings: Arc<LiveSettings>,
     counters: Arc<Counters>,
     table: Mutex<SurveyTable>,
     /// When something last came from each member. A member whose stream has ended, or that a survey has given
@@ -170,7 +168,6 @@ impl Surveys {
             node,
             members,
             links,
-            settings,
             counters,
             ..
         } = base.clone();
@@ -183,7 +180,6 @@ impl Surveys {
             node,
             members,
             links,
-            settings,
             counters,
             table,
             heard: Mutex::default(),
@@ -313,7 +309,7 @@ impl Surveys {
     ) -> bool {
         let mut work = pin!(work);
         while is_expected() {
-            if stopwatch.elapsed() >= self.settings.write_timeout() {
+            if stopwatch.elapsed() >= self.node.copies().request_timeout() {
                 return false;
             }
             if timeout(LOOK_AGAIN, &mut work).await.is_ok() {

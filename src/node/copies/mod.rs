@@ -69,6 +69,8 @@ pub struct Copies {
     /// Since when this node has seen the same members.
     view_since: Ordered<Instant>,
     timeout: Ordered<Duration>,
+    /// That timeout with the extra time for long messages, long commits and far members.
+    extended_timeout: Ordered<Duration>,
     installs: InstallTimer,
     /// Expired data is removed only if it was written at this time or later.
     expiries_since_ms: AtomicU64,
@@ -189,10 +191,16 @@ impl Copies {
     /// Lets requests wait for other nodes so much longer than the setting says, also those that wait already.
     pub fn allow_extra_time(&self, extra: Duration) {
         let timeout = self.timeout() + extra + self.view().longest_round_trip() * RESENDING_TRIPS;
+        *self.extended_timeout.lock() = timeout;
         for mut shard in self.each_shard() {
             shard.quorums.set_timeout(timeout);
             shard.forwards.set_timeout(timeout);
         }
+    }
+
+    /// How long a request waits for other nodes at present, with all extra time.
+    pub fn request_timeout(&self) -> Duration {
+        *self.extended_timeout.lock() + self.leases.extra_timeout()
     }
 
     /// How long the names and values of new rows may be now.

@@ -80,6 +80,7 @@ impl Copies {
             bundle_parts: BundleParts::new(options.keyspace),
             view_since: Ordered::new(Rank::Detail, now.mono),
             timeout: Ordered::new(Rank::Detail, timeout),
+            extended_timeout: Ordered::new(Rank::Detail, timeout),
             installs: InstallTimer::new(now.mono),
             expiries_since_ms: AtomicU64::new(0),
             expiries_reported_ms: AtomicU64::new(0),

@@ -411,7 +411,7 @@ impl Leases {
     }
 
     /// By how much the congestion lengthens the timeout of a request.
-    pub fn extra_timeout(&self) -> Duration {
+    pub(crate) fn extra_timeout(&self) -> Duration {
         self.congestion() * TIMEOUT_CONGESTIONS
     }
 

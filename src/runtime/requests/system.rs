@@ -145,7 +145,7 @@ impl Requests<'_> {
                 return Err(RequestError::Unconfirmed {
                     confirmed: group.near().within_reach(),
                     needed: group.within_reach(),
-                    waited: self.path.settings.write_timeout(),
+                    waited: self.path.node.copies().request_timeout(),
                     dot: Some(dot),
                 });
             }
