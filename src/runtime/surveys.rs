@@ -8,7 +8,8 @@
 //! make an answer go missing, and a member that is dead or paused delays only the surveys of its
 //! first moments.
 //!
-//! Deliberately absent: repetition. A member that is not reached now never gets the question.
+//! A stream that ends may lose a question or its answer, so a member that is still awaited gets the question
+//! again on a new stream. A member that is not reached when the survey begins never gets the question.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -57,6 +58,14 @@ pub enum Patience {
     ExceptStalling,
 }
 
+impl Patience {
+    /// Whether the question is repeated on a new stream. The receivers of a message are not counted then,
+    /// because the former stream may have lost that message too.
+    fn outlasts_links(self) -> bool {
+        self != Self::ExceptStalling
+    }
+}
+
 /// A question that is on its way. Dropping it forgets the answers.
 pub struct Survey {
     surveys: Arc<Surveys>,
@@ -96,6 +105,9 @@ impl Survey {
         let (surveys, id) = (&self.surveys, self.id);
         let mut awaited = 0;
         let is_expected = || {
+            if patience.outlasts_links() {
+                surveys.ask_again(id);
+            }
             awaited = surveys.give_up_failed(id, patience, self.stopwatch.elapsed());
             awaited > 0
         };
@@ -156,7 +168,10 @@ struct SurveyTable {
 }
 
 struct OpenSurvey {
+    question: Bytes,
     awaited: Awaitees,
+    /// The members that have got a new stream since the question was last sent.
+    relinked: Awaitees,
     answers: Vec<Bytes>,
     /// Dropped with the last answer, which wakes the asker.
     wake: Option<oneshot::Sender<()>>,
@@ -201,6 +216,29 @@ impl Surveys {
         self.heard.lock().remove(&member);
     }
 
+    /// Notes that a stream to or from a member is new, so the former one may have lost questions and answers.
+    pub(crate) fn note_relinked(&self, member: NodeId) {
+        for open in self.table.lock().open.values_mut() {
+            if !open.relinked.contains(&member) {
+                open.relinked.push(member);
+            }
+        }
+    }
+
+    /// Repeats the question of a survey to the awaited members that have a new stream.
+    fn ask_again(&self, id: u64) {
+        let mut table = self.table.lock();
+        let Some(open) = table.open.get_mut(&id) else {
+            return;
+        };
+        for member in std::mem::take(&mut open.relinked) {
+            if open.awaited.contains(&member) {
+                let question = open.question.clone();
+                self.send(member, SurveyMessage::Question { id, question });
+            }
+        }
+    }
+
     /// Ends a survey, and returns the answers that have come.
     fn close(&self, id: u64) -> Vec<Bytes> {
         let open = self.table.lock().open.remove(&id);
@@ -237,7 +275,9 @@ impl Surveys {
         let question = question();
         let (wake, woken) = oneshot::channel();
         let open = OpenSurvey {
+            question: question.clone(),
             awaited: members.clone(),
+            relinked: Awaitees::new(),
             answers: Vec::new(),
             wake: Some(wake),
         };
@@ -343,13 +383,23 @@ impl Surveys {
     /// member either, so the steps of one command do not each wait.
     fn give_up_if_silent(&self, member: NodeId, waited: Duration) {
         if waited >= SILENT_WAIT_MAX {
-            let is_silent = |heard: &Instant| heard.elapsed() >= SUSPECT_SILENCE_MAX;
+            let silence_max = SUSPECT_SILENCE_MAX + self.excused_delay();
+            let is_silent = |heard: &Instant| heard.elapsed() >= silence_max;
             (self.heard.lock()).retain(|id, heard| *id != member || !is_silent(heard));
         }
     }
 
+    /// The part of a silence for which no member is to blame: a stall of this process, and the congestion.
+    fn excused_delay(&self) -> Duration {
+        (self.node.copies().leases()).recent_delay(self.members.clock().now().mono)
+    }
+
     /// Whether an answer of this member can still be expected, after the survey has `waited` so long.
     fn may_answer(&self, member: NodeId, patience: Patience, waited: Duration) -> bool {
+        let (leases, now) = (self.node.copies().leases(), self.members.clock().now().mono);
+        if patience.outlasts_links() && leases.may_be_relinking(now) {
+            return true;
+        }
         let Some(silence) = self.heard.lock().get(&member).map(Instant::elapsed) else {
             return false;
         };
@@ -358,11 +408,12 @@ impl Surveys {
             let known = roster.members.get(&member);
             known.is_some_and(|known| known.state == State::Alive)
         };
-        let now = self.members.clock().now().mono;
         let Punctuality {
             lateness,
             between_stalls,
-        } = self.node.copies().leases().punctuality(now, member);
+        } = leases.punctuality(now, member);
+        let excused = self.excused_delay();
+        let silence = silence.saturating_sub(excused);
         let is_heard = match (patience, between_stalls) {
             (Patience::OneHeartbeat, _) => silence < SUSPECT_SILENCE_MAX,
             (Patience::ExceptStalling, Some(expected)) => {
@@ -375,6 +426,8 @@ impl Surveys {
         // Heartbeats still arrive from a member that this node's messages do not reach.
         is_heard
             && self.links.is_up(member)
-            && lateness.is_none_or(|lateness| lateness.max(silence) < SUSPECT_SILENCE_MAX)
+            && lateness.is_none_or(|lateness| {
+                lateness.saturating_sub(excused).max(silence) < SUSPECT_SILENCE_MAX
+            })
     }
 }

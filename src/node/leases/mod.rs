@@ -166,7 +166,7 @@ impl Leases {
         let mut in_minority = BTreeSet::new();
         // Peers close their links to a stalled node, and a published message is sent only once. So commands
         // wait for a moment until all links work again, and not only those of a majority (R103).
-        let is_relinking = self.has_stalled_within(now, RELINKING_MAX)
+        let is_relinking = self.may_be_relinking(now)
             && !state.have_all_answered(self.running_since(now))
             && !self.breaks(InjectedFault::ServeBeforeRelinking);
         let partitions = self.options.keyspace.all_and_system().zip(&self.partitions);
@@ -425,6 +425,11 @@ impl Leases {
     /// to open after a start, a stall or a reset.
     pub fn awaits_links(&self) -> bool {
         self.is_waking() || self.is_linking.load(Ordering::Acquire)
+    }
+
+    /// Whether a stall has ended so lately that the links which peers have closed may not be open again (R103).
+    pub fn may_be_relinking(&self, now: Instant) -> bool {
+        self.has_stalled_within(now, RELINKING_MAX)
     }
 
     fn has_stalled_within(&self, now: Instant, time: Duration) -> bool {

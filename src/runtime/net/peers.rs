@@ -141,6 +141,7 @@ impl Peers {
             }
             for peer in relinked.intersection(&told.reachable) {
                 self.node.cluster().relinked(now, *peer, effects);
+                self.surveys.note_relinked(*peer);
             }
         });
     }

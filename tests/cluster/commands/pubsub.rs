@@ -2,6 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
@@ -166,28 +169,70 @@ fn what_one_node_publishes_others_hear_in_order() {
     two.signal("CONT");
 }
 
-/// The peers have closed their links to the paused node, and the commands wait in its socket.
-#[test]
-fn a_node_that_wakes_publishes_to_all_nodes() {
-    let cluster = Cluster::start(3);
-    let (others, paused) = (&cluster.nodes[..2], &cluster.nodes[2]);
-    let mut publisher = Listener::open(paused.ports.client).unwrap();
+/// Pauses the last node until its peers have closed their links to that node.
+fn pause_last_node(cluster: &Cluster) {
+    let (paused, others) = cluster.nodes.split_last().unwrap();
+    paused.signal("STOP");
+    for node in others {
+        node.await_links(1);
+    }
+}
+
+/// Subscribers on the other nodes, which hear what the last node publishes.
+fn listeners_of_last_node(cluster: &Cluster) -> Vec<Listener> {
+    let (last, others) = cluster.nodes.split_last().unwrap();
     let listen = |node| Listener::new(node, &["SUBSCRIBE", "news"]);
     let mut listeners = Vec::from_iter(others.iter().map(listen));
     for listener in &mut listeners {
-        listener.await_link(|| drop(publish(paused, "news", "are you there?")));
+        listener.await_link(|| drop(publish(last, "news", "are you there?")));
     }
     listeners.iter_mut().for_each(Listener::forget);
-    paused.signal("STOP");
-    // A new script waits for all members, until the link to the silent one is given up.
-    for (node, script) in others.iter().zip(["return 1", "return 2"]) {
-        node.call(&["SCRIPT", "LOAD", script]);
-    }
+    listeners
+}
+
+/// The commands wait in the sockets of the paused node.
+#[test]
+fn a_node_that_wakes_reaches_the_subscribers_of_all_nodes() {
+    let cluster = Cluster::start(3);
+    let (mut listeners, paused) = (listeners_of_last_node(&cluster), &cluster.nodes[2]);
+    let [mut publisher, mut counter, mut lister] =
+        [(); 3].map(|()| Listener::open(paused.ports.client).unwrap());
+    pause_last_node(&cluster);
     publisher.say(&["PUBLISH", "news", "awake"]).unwrap();
+    counter.say(&["PUBSUB", "NUMSUB", "news"]).unwrap();
+    lister.say(&["CLIENT", "LIST", "TYPE", "pubsub"]).unwrap();
     paused.signal("CONT");
+    counter.expect(&["news", "2"]);
+    assert_eq!(lister.next(SOON).unwrap()[0].lines().count(), 2);
     for listener in &mut listeners {
         listener.expect(&["message", "news", "awake"]);
     }
+}
+
+/// Several clients ask without a break, so that the stall meets a question whose answers are lost with the links.
+#[test]
+fn a_stall_during_a_command_leaves_no_subscriber_out() {
+    let cluster = Cluster::start(3);
+    let (_listeners, paused) = (listeners_of_last_node(&cluster), &cluster.nodes[2]);
+    let mut askers = Vec::from_iter((0..8).map(|_| paused.connect()));
+    let (asked, is_over) = (AtomicUsize::new(0), AtomicBool::new(false));
+    thread::scope(|scope| {
+        for asker in &mut askers {
+            scope.spawn(|| {
+                while !is_over.load(Relaxed) {
+                    let count = asker.call(&["PUBSUB", "NUMSUB", "news"]).unwrap();
+                    asked.fetch_add(1, Relaxed);
+                    assert_eq!(words(&count), ["news", "2"]);
+                }
+            });
+        }
+        eventually("the clients ask", LATER, || {
+            same(asked.load(Relaxed) >= 8, true)
+        });
+        pause_last_node(&cluster);
+        is_over.store(true, Relaxed);
+        paused.signal("CONT");
+    });
 }
 
 /// Each stall is too short for the others to give the node up, and once held up every `PUBLISH`.
