@@ -141,6 +141,11 @@ impl Giver {
         self.late_answers[1].is_some_and(|at| now < at + FORGIVEN_AFTER)
     }
 
+    /// The giver may have been late only because this node was absent.
+    pub(super) fn forgive_stalls(&mut self) {
+        self.late_answers = [None; 2];
+    }
+
     pub(super) fn round_trip(&self, now: Instant) -> Duration {
         self.round_trip.at(now)
     }

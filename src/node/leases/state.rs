@@ -418,6 +418,9 @@ impl LeaseState {
                 LeaseMessage::WithdrawalConfirmed(answer.withdrawn_below).into(),
             );
         }
+        if now < self.forgives_until {
+            giver.forgive_stalls();
+        }
         if now.since(sent) >= late_after {
             self.suspects.prolong(now, from);
         }

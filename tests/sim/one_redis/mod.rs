@@ -616,6 +616,30 @@ fn a_node_must_not_blame_others_for_its_own_absence() {
     });
 }
 
+/// After its second pause, a node once gave its peers only a moment to count the receivers of a message.
+#[test]
+fn a_node_must_not_take_its_own_stalls_for_those_of_its_peers() {
+    const UNBLAMED: &str = "a_steady_peer_is_not_taken_to_stall";
+    let profiles = with(InjectedFault::BlameAfterAbsence, quiet());
+    notices(UNBLAMED, profiles, |world| {
+        let [peer, node, _] = world.warm_up()?;
+        let length = Duration::from_secs(3);
+        for _ in 0..3 {
+            world.step(Fault::Pause { node, length });
+            world.pass(2_900)?;
+            // The new links need some time.
+            world.cut_off(node);
+            world.send_to_pool(0, &[(node, Get)]);
+            world.pass(600)?;
+            world.step(Fault::Heal);
+            world.pass(3_000)?;
+        }
+        let (now, leases) = (world.now_at(node).mono, world.data(node).copies().leases());
+        let punctuality = leases.punctuality(now, world.nodes[peer].id);
+        world.demand(UNBLAMED, punctuality.between_stalls.is_none())
+    });
+}
+
 #[test]
 fn a_primary_that_keeps_stalling_hands_over() {
     let story = |world: &mut World| {
