@@ -59,7 +59,7 @@ pub enum Patience {
 }
 
 impl Patience {
-    /// Whether the question is repeated on a new stream. The receivers of a message are not counted then,
+    /// Whether the question is repeated on a new stream. The question for the receivers of a message is not,
     /// because the former stream may have lost that message too.
     fn outlasts_links(self) -> bool {
         self != Self::ExceptStalling
@@ -383,15 +383,10 @@ impl Surveys {
     /// member either, so the steps of one command do not each wait.
     fn give_up_if_silent(&self, member: NodeId, waited: Duration) {
         if waited >= SILENT_WAIT_MAX {
-            let silence_max = SUSPECT_SILENCE_MAX + self.excused_delay();
+            let silence_max = SUSPECT_SILENCE_MAX + self.node.copies().leases().congestion();
             let is_silent = |heard: &Instant| heard.elapsed() >= silence_max;
             (self.heard.lock()).retain(|id, heard| *id != member || !is_silent(heard));
         }
-    }
-
-    /// The part of a silence for which no member is to blame: a stall of this process, and the congestion.
-    fn excused_delay(&self) -> Duration {
-        (self.node.copies().leases()).recent_delay(self.members.clock().now().mono)
     }
 
     /// Whether an answer of this member can still be expected, after the survey has `waited` so long.
@@ -412,8 +407,9 @@ impl Surveys {
             lateness,
             between_stalls,
         } = leases.punctuality(now, member);
-        let excused = self.excused_delay();
-        let silence = silence.saturating_sub(excused);
+        // While most members answer slowly, each gets more time (R85).
+        let congestion = leases.congestion();
+        let silence = silence.saturating_sub(congestion);
         let is_heard = match (patience, between_stalls) {
             (Patience::OneHeartbeat, _) => silence < SUSPECT_SILENCE_MAX,
             (Patience::ExceptStalling, Some(expected)) => {
@@ -427,7 +423,7 @@ impl Surveys {
         is_heard
             && self.links.is_up(member)
             && lateness.is_none_or(|lateness| {
-                lateness.saturating_sub(excused).max(silence) < SUSPECT_SILENCE_MAX
+                lateness.saturating_sub(congestion).max(silence) < SUSPECT_SILENCE_MAX
             })
     }
 }

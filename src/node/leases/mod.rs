@@ -398,7 +398,7 @@ impl Leases {
     }
 
     /// The time that does not count towards an owner's lateness: a stall of this process, and the congestion.
-    pub fn recent_delay(&self, now: Instant) -> Duration {
+    pub(crate) fn recent_delay(&self, now: Instant) -> Duration {
         if self.breaks(InjectedFault::CountStalledTime) {
             return Duration::ZERO;
         }
@@ -406,7 +406,7 @@ impl Leases {
     }
 
     /// The further time that owners get because most of them answer slowly.
-    pub(crate) fn congestion(&self) -> Duration {
+    pub fn congestion(&self) -> Duration {
         Duration::from_micros(self.congestion_us.load(Ordering::Relaxed))
     }
 
