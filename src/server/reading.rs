@@ -32,8 +32,8 @@ use crate::survey::snapshots::{NoSnapshot, RemoteSnapshot};
 /// reads the live copies.
 const SPOILED_MAX: usize = 4;
 
-/// Most snapshots of one command whose owners may fall silent. A starved machine loses only a few, so the
-/// command then fails.
+/// Most snapshots that one command may lose to silent owners before it fails: far more than a starved machine
+/// loses.
 const SILENCES_MAX: usize = 100;
 
 /// How often a command asks the owners for a snapshot, and the pause in between. The command then fails

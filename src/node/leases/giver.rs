@@ -97,6 +97,7 @@ impl Word {
         if was_overdue {
             self.backlog = abandoned;
         }
+        // A fetch brings the dots of an actor in their order, so the last dot of a run comes last.
         self.backlog.prune(&|id, dots| {
             let mut last_dots = dots.runs().map(|(actor, _, n)| Dot { actor, n });
             (self.wait.lacking().get(&id)).is_some_and(|all| last_dots.any(|dot| all.contains(dot)))

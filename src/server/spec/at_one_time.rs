@@ -54,7 +54,7 @@ impl BatchContext<'_, '_> {
 
     /// Lets an owner read keys of one partition. They travel in one request, so they stay together if the
     /// owner holds the request, or if another owner is asked. If one request or one reply is too small for
-    /// them, further requests follow, and the command [runs again in a snapshot](crate::reading).
+    /// the keys or their values, further requests follow, and the command [runs again in a snapshot](crate::reading).
     fn on_owner(&self, keys: Vec<Bytes>, read: KeyRead, join: fn(Vec<Reply>) -> Value) -> Outcome {
         let each = move |keys: &[Bytes]| Request::Each {
             keys: keys[..fitting_count(keys)].to_vec(),
