@@ -551,22 +551,8 @@ fn check_reads_beside(
     read: &str,
     is_right: impl Fn(&Value) -> bool,
 ) {
-    let all = Vec::from_iter(nodes);
-    check_reads_through(&all, &nodes[1], rounds, writes, read, is_right);
-}
-
-/// Like [`check_reads_beside`], with the given nodes for the reads and for the writes.
-#[track_caller]
-fn check_reads_through(
-    readers: &[&Node],
-    writer: &Node,
-    rounds: usize,
-    writes: impl Fn(usize) -> Vec<String> + Sync,
-    read: &str,
-    is_right: impl Fn(&Value) -> bool,
-) {
     let words = |command: &String| Vec::from_iter(command.split(' ').map(str::to_owned));
-    let mut writer = writer.connect();
+    let mut writer = nodes[1].connect();
     let mut write = |round| {
         writer
             .call_all(&Vec::from_iter(writes(round).iter().map(words)))
@@ -574,7 +560,7 @@ fn check_reads_through(
     };
     write(0);
     let (mut readers, read) = (
-        Vec::from_iter(readers.iter().map(|node| node.connect())),
+        Vec::from_iter(nodes.iter().map(Node::connect)),
         Vec::from_iter(read.split(' ')),
     );
     thread::scope(|scope| {
@@ -583,8 +569,7 @@ fn check_reads_through(
             for reader in &mut readers {
                 assert!(
                     is_right(&reader.call(&read).unwrap()),
-                    "{} shows a part of a write",
-                    read[0]
+                    "{read:?} shows a part of a write"
                 );
             }
         }
@@ -643,13 +628,24 @@ fn an_mget_of_any_size_sees_one_moment_through_a_node_without_a_copy() {
     let (owner, guest) = owner_and_guest(&cluster, "{tag}");
     owner.put("{tag}long", &"x".repeat(1 << 20));
     owner.put("{tag}short", "x");
-    let write = |round| vec![format!("MSET {{tag}}first {round} {{tag}}last {round}")];
-    for (key, count) in [("{tag}long ", 66), ("{tag}short ", 20_000)] {
-        let read = format!("MGET {{tag}}first {}{{tag}}last", key.repeat(count));
-        check_reads_through(&[guest], owner, 100, write, &read, |reply| {
-            let values = items(reply.clone());
-            values.len() == count + 2 && values.first() == values.last()
+    for (key, count) in [("{tag}long", 66), ("{tag}short", 20_000)] {
+        let (mut reader, mut writer) = (guest.connect(), owner.connect());
+        let words = [
+            &["MGET", "{tag}first"][..],
+            &vec![key; count],
+            &["{tag}last"],
+        ]
+        .concat();
+        let values = thread::scope(|scope| {
+            let reading = scope.spawn(|| reader.call(&words));
+            for round in (0..).take_while(|_| !reading.is_finished()) {
+                let round = format!("{round}");
+                let write = ["MSET", "{tag}first", &round, "{tag}last", &round];
+                assert_eq!(writer.call(&write), Ok(Value::ok()));
+            }
+            items(reading.join().unwrap().unwrap())
         });
+        assert_eq!((values.len(), values.first()), (count + 2, values.last()));
     }
 }
 
