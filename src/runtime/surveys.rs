@@ -9,7 +9,8 @@
 //! first moments.
 //!
 //! A stream that ends may lose a question or its answer, so a member that is still awaited gets the question
-//! again on a new stream. A member that is not reached when the survey begins never gets the question.
+//! again on a new stream. Peers close their links to a node that stalls, so a node that has just woken also
+//! awaits the members without a link.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -266,9 +267,17 @@ impl Surveys {
         is_asked: impl Fn(&NodeId) -> bool,
         question: impl FnOnce() -> Bytes,
     ) -> Option<Survey> {
-        let view = self.node.view();
-        let members = view.reachable.iter().copied().filter(is_asked);
-        let members: Awaitees = members.filter(|id| self.links.is_up(*id)).collect();
+        let is_waking = (self.node.copies().leases()).is_waking_at(self.members.clock().now().mono);
+        let members: Awaitees = if is_waking {
+            let roster = self.members.snapshot();
+            let active = (roster.members.iter()).filter(|(_, member)| member.state.is_active());
+            let others = active.map(|(id, _)| *id).filter(|id| *id != roster.me.id);
+            others.filter(is_asked).collect()
+        } else {
+            let view = self.node.view();
+            let members = view.reachable.iter().copied().filter(is_asked);
+            members.filter(|id| self.links.is_up(*id)).collect()
+        };
         if members.is_empty() {
             return None;
         }
@@ -289,7 +298,7 @@ impl Surveys {
         let mut unsent = 0;
         for member in members {
             let question = question.clone();
-            if !self.send(member, SurveyMessage::Question { id, question }) {
+            if !self.send(member, SurveyMessage::Question { id, question }) && !is_waking {
                 self.settle(id, member, None);
                 unsent += usize::from(self.may_answer(member, Patience::Full, Duration::ZERO));
             }
@@ -392,7 +401,7 @@ impl Surveys {
     /// Whether an answer of this member can still be expected, after the survey has `waited` so long.
     fn may_answer(&self, member: NodeId, patience: Patience, waited: Duration) -> bool {
         let (leases, now) = (self.node.copies().leases(), self.members.clock().now().mono);
-        if patience.outlasts_links() && leases.may_be_relinking(now) {
+        if patience.outlasts_links() && leases.is_waking_at(now) {
             return true;
         }
         let Some(silence) = self.heard.lock().get(&member).map(Instant::elapsed) else {

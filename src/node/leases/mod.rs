@@ -166,7 +166,7 @@ impl Leases {
         let mut in_minority = BTreeSet::new();
         // Peers close their links to a stalled node, and a published message is sent only once. So commands
         // wait for a moment until all links work again, and not only those of a majority (R103).
-        let is_relinking = self.may_be_relinking(now)
+        let is_relinking = self.has_stalled_within(now, RELINKING_MAX)
             && !state.have_all_answered(self.running_since(now))
             && !self.breaks(InjectedFault::ServeBeforeRelinking);
         let partitions = self.options.keyspace.all_and_system().zip(&self.partitions);
@@ -204,7 +204,7 @@ impl Leases {
     fn plan(&self, now: Instant, state: &mut LeaseState) -> bool {
         (self.has_warnings).store(state.warnings().has_received(), Ordering::Release);
         (self.has_suspects).store(state.has_suspects(now), Ordering::Release);
-        (self.is_waking).store(self.has_stalled_within(now, SILENCE), Ordering::Release);
+        (self.is_waking).store(self.is_waking_at(now), Ordering::Release);
         (self.is_linking).store(state.is_linking(now), Ordering::Release);
         let due = state.due(now).map_or(u64::MAX, micros);
         due < self.due.swap(due, Ordering::AcqRel)
@@ -427,9 +427,9 @@ impl Leases {
         self.is_waking() || self.is_linking.load(Ordering::Acquire)
     }
 
-    /// Whether a stall has ended so lately that the links which peers have closed may not be open again (R103).
-    pub fn may_be_relinking(&self, now: Instant) -> bool {
-        self.has_stalled_within(now, RELINKING_MAX)
+    /// Like [`is_waking`](Self::is_waking), also for a thread that wakes before the timer does.
+    pub fn is_waking_at(&self, now: Instant) -> bool {
+        self.has_stalled_within(now, SILENCE)
     }
 
     fn has_stalled_within(&self, now: Instant, time: Duration) -> bool {
@@ -663,7 +663,7 @@ impl Leases {
     /// Whether a member has failed while this node has been running and has heard another member (R75).
     pub(crate) fn is_to_blame(&self, now: Instant, id: NodeId) -> bool {
         self.breaks(InjectedFault::BlameAfterAbsence)
-            || !self.has_stalled_within(now, SILENCE) && self.state.lock().has_failed_alone(id)
+            || !self.is_waking_at(now) && self.state.lock().has_failed_alone(id)
     }
 
     /// Whether an owner has confirmed the withdrawal that was made at a time, or has answered a later request.

@@ -2,7 +2,7 @@
 //! and order of databases (PROTOCOL R102).
 //!
 //! A command takes these from memory before it sends any request, so the lease of its key comes too late.
-//! After a stall, the gate also keeps published messages and surveys out of closed links (R103).
+//! After a stall, the gate also keeps messages from being published into closed links (R103).
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const WITHOUT_DATA_WAIT: Duration = Duration::from_secs(1);
 /// Why a command depends on the system partition. The greater one waits longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Dependence {
-    /// The command logs in, or uses users, settings, channels or the clients of other nodes.
+    /// The command logs in, or uses users, settings or channels.
     WithoutData,
     /// The command uses keys or scripts.
     Data,
@@ -32,10 +32,7 @@ impl Dependence {
     fn of(table: &CommandTable, command: &[Bytes]) -> Option<Self> {
         let (found, row) = table.find_call(command)?;
         match found.name {
-            "auth" | "acl" | "config" | "pubsub" => Some(Self::WithoutData),
-            // These subcommands may ask all members.
-            "client" => matches!(row.name, "list" | "kill" | "unblock" | "tracking")
-                .then_some(Self::WithoutData),
+            "auth" | "acl" | "config" => Some(Self::WithoutData),
             _ if found.is(CommandFlags::PUBSUB) => Some(Self::WithoutData),
             // The words behind the version may be a login.
             "hello" => (command.len() > 2).then_some(Self::WithoutData),
