@@ -29,7 +29,7 @@ use crate::shard::repeats::Repeats;
 use crate::shard::task::{Outcome, Task};
 use crate::shard::wait_queues::{QueueKey, WaitQueues};
 
-/// Most bytes of several values in one reply from a snapshot. The snapshot keeps the other values as they are, so
+/// A reply from a snapshot ends with the value that reaches this many bytes. The snapshot keeps the other values as they are, so
 /// a short reply costs only a round trip, and does not hold up the link.
 const SNAPSHOT_PART_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -213,10 +213,10 @@ impl<'a> Executor<'a> {
             let reply = self.submit(task, read.of(key))?;
             let value = KeyRead::found(reply.ok_or(RequestError::Interrupted)?);
             bytes += value.as_ref().map_or(0, Bytes::len);
-            if bytes > bytes_max && !values.is_empty() {
+            values.push(value);
+            if bytes >= bytes_max {
                 break;
             }
-            values.push(value);
         }
         Ok(Reply::Each(values))
     }

@@ -628,24 +628,33 @@ fn an_mget_of_any_size_sees_one_moment_through_a_node_without_a_copy() {
     let (owner, guest) = owner_and_guest(&cluster, "{tag}");
     owner.put("{tag}long", &"x".repeat(1 << 20));
     owner.put("{tag}short", "x");
-    for (key, count) in [("{tag}long", 66), ("{tag}short", 20_000)] {
+    // At `write=one` no owner takes a snapshot, so only the last value may exceed the size of a reply.
+    for (key, count, padding, level) in [
+        ("{tag}long", 66, 0, "write=quorum"),
+        ("{tag}short", 20_000, 0, "write=quorum"),
+        ("{tag}long", 63, 600_000, "write=one"),
+    ] {
         let (mut reader, mut writer) = (guest.connect(), owner.connect());
+        reader.call(&["NETDB", "CONSISTENCY", level]).unwrap();
         let words = [
             &["MGET", "{tag}first"][..],
             &vec![key; count],
             &["{tag}last"],
         ]
         .concat();
+        let mut write = |round: usize| {
+            let round = format!("{round}{}", " ".repeat(padding));
+            let words = ["MSET", "{tag}first", &round, "{tag}last", &round];
+            assert_eq!(writer.call(&words), Ok(Value::ok()));
+        };
+        write(0);
         let values = thread::scope(|scope| {
             let reading = scope.spawn(|| reader.call(&words));
-            for round in (0..).take_while(|_| !reading.is_finished()) {
-                let round = format!("{round}");
-                let write = ["MSET", "{tag}first", &round, "{tag}last", &round];
-                assert_eq!(writer.call(&write), Ok(Value::ok()));
-            }
+            (1..).take_while(|_| !reading.is_finished()).for_each(write);
             items(reading.join().unwrap().unwrap())
         });
-        assert_eq!((values.len(), values.first()), (count + 2, values.last()));
+        assert_eq!(values.len(), count + 2);
+        assert!(values.first() == values.last(), "{count} keys at {level}");
     }
 }
 
