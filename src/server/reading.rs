@@ -70,7 +70,7 @@ pub(crate) fn read_at_one_moment(
             return Ok(first);
         }
         _ if !moment.is_kept() => Wait::Steps,
-        // An owner's reply to the only read so far may turn out to be a first part.
+        // An owner may answer a forwarded read with only some of the values, and then further reads follow.
         Outcome::Later(_, wait @ (Wait::Steps | Wait::Replies)) => *wait,
         _ => return Ok(first),
     };

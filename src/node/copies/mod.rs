@@ -69,7 +69,7 @@ pub struct Copies {
     /// Since when this node has seen the same members.
     view_since: Ordered<Instant>,
     timeout: Ordered<Duration>,
-    /// That timeout with the extra time for long messages, long commits and far members.
+    /// The setting plus the extra time for long messages, long commits and far members.
     extended_timeout: Ordered<Duration>,
     installs: InstallTimer,
     /// Expired data is removed only if it was written at this time or later.

@@ -142,7 +142,7 @@ impl Giver {
         self.late_answers[1].is_some_and(|at| now < at + FORGIVEN_AFTER)
     }
 
-    /// The giver may have been late only because this node was absent.
+    /// Forgets the giver's late answers. Called after a stall of this node, which makes every answer late.
     pub(super) fn forgive_stalls(&mut self) {
         self.late_answers = [None; 2];
     }
