@@ -303,6 +303,8 @@ impl Pair {
                 Effect::Note(Note::Synced { .. }) | Effect::Reply { .. } | Effect::FsyncNow => {}
                 Effect::Note(Note::FullSyncDeferred { .. })
                 | Effect::Published { .. }
+                | Effect::MessagesMissed(_)
+                | Effect::Transmit
                 | Effect::Survey { .. }
                 | Effect::Expired { .. }
                 | Effect::Decide

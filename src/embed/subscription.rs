@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_runtime::ListenerId;
+use netdb_runtime::{Listener, ListenerId, Subscribed};
 use tokio::sync::mpsc;
 
 use super::{Handle, copied};
@@ -32,6 +33,31 @@ pub struct Subscription {
     missed: Arc<AtomicU64>,
 }
 
+/// The node's side of a [`Subscription`].
+struct Subscriber {
+    channels: BTreeSet<Bytes>,
+    since: Subscribed,
+    sender: mpsc::Sender<Message>,
+    missed: Arc<AtomicU64>,
+}
+
+impl Listener for Subscriber {
+    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize {
+        if !self.channels.contains(channel) || !self.since.precedes(age) {
+            return 0;
+        }
+        let (channel, payload) = (channel.clone(), payload.clone());
+        if self.sender.try_send(Message { channel, payload }).is_err() {
+            self.missed.fetch_add(1, Ordering::Relaxed);
+        }
+        1
+    }
+
+    fn note_gap(&self, age: Duration) {
+        (self.missed).fetch_add(u64::from(self.since.precedes(age)), Ordering::Relaxed);
+    }
+}
+
 impl Handle {
     /// Subscribes to channels. The subscription gets what is published on any reachable node from
     /// now on, by programs and by Redis clients.
@@ -52,20 +78,12 @@ impl Handle {
         let channels = BTreeSet::from_iter(channels.into_iter().map(copied));
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let missed = Arc::new(AtomicU64::new(0));
-        let count = Arc::clone(&missed);
-        let id = self
-            .0
-            .messages()
-            .listen(Arc::new(move |channel: &Bytes, payload: &Bytes| {
-                if !channels.contains(channel) {
-                    return 0;
-                }
-                let (channel, payload) = (channel.clone(), payload.clone());
-                if sender.try_send(Message { channel, payload }).is_err() {
-                    count.fetch_add(1, Ordering::Relaxed);
-                }
-                1
-            }));
+        let id = self.0.messages().listen(Arc::new(Subscriber {
+            channels,
+            since: Subscribed::now(),
+            sender,
+            missed: Arc::clone(&missed),
+        }));
         Subscription {
             node: self.clone(),
             id,
@@ -86,7 +104,8 @@ impl Subscription {
         }
     }
 
-    /// How many messages were missed because more than 1,024 waited.
+    /// How many messages were missed because more than 1,024 waited. The messages that another node
+    /// could not keep during a long split count as one, whatever their channels were.
     pub fn missed(&self) -> u64 {
         self.missed.load(Ordering::Relaxed)
     }

@@ -1,4 +1,6 @@
-//! Published messages, and the writes that they may overtake.
+//! Published messages between nodes, and the writes that they may overtake.
+//!
+//! Messages travel by a reliable broadcast, for which an [`Outbox`] keeps them.
 //!
 //! A subscriber must find the writes that came before a message. Within a region the publisher waits
 //! until they are visible. Other writes may still be on their way: those to another region, and those at
@@ -13,13 +15,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use netdb_core::clock::{Dot, DotSet, VersionVector};
+use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
+use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
-use netdb_replication::{Effect, Frontier, Ordered, PeerMessage, PrimaryMessage, Rank};
+use netdb_replication::{
+    BroadcastMessage, Call, Effect, Frontier, Inboxes, NumberedMessage, Ordered, Outbox,
+    PeerMessage, PrimaryMessage, Rank, Transmission,
+};
+use netdb_store::InjectedFault;
 
 use crate::copies::Copies;
 
-/// Sends published messages, each after a list of the earlier writes that it could overtake.
+/// Sends published messages, each after a list of the earlier writes that it could overtake, and receives
+/// those of other nodes.
 pub struct Announcer {
     copies: Arc<Copies>,
     /// A bit for each shard with writes that this node's next message could overtake.
@@ -29,15 +37,19 @@ pub struct Announcer {
     /// For each actor, the last unannounced write that another owner has made for a client of this
     /// node, and that no copy here has.
     elsewhere: Ordered<BTreeMap<PartitionId, VersionVector>>,
+    outbox: Ordered<Outbox>,
+    inboxes: Ordered<Inboxes>,
 }
 
 impl Announcer {
-    pub(crate) fn new(copies: Arc<Copies>) -> Self {
+    pub(crate) fn new(copies: Arc<Copies>, generation: u64) -> Self {
         Self {
             copies,
             unannounced: AtomicU64::new(0),
             hashes: Ordered::new(Rank::Detail, BTreeMap::new()),
             elsewhere: Ordered::new(Rank::Detail, BTreeMap::new()),
+            outbox: Ordered::new(Rank::Detail, Outbox::new(generation)),
+            inboxes: Ordered::default(),
         }
     }
 
@@ -87,25 +99,106 @@ impl Announcer {
         writes
     }
 
-    /// Sends what a client of this node publishes to every reachable member, at most once. The caller must inform
-    /// the subscribers of this node, and carry out the effects before it publishes again.
-    pub fn publish(&self, channel: &Bytes, payload: &Bytes, effects: &mut Vec<Effect>) {
-        let view = self.copies.view();
-        if view.reachable.is_empty() {
+    /// Sends what a client of this node publishes to every reachable member, and keeps it for the others. The
+    /// caller must inform the subscribers of this node, and carry out the effects before it publishes or
+    /// [transmits](Self::transmit) again.
+    pub fn publish(&self, now: Now, channel: &Bytes, payload: &Bytes, effects: &mut Vec<Effect>) {
+        let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
+        if view.members.is_empty() && view.reachable.is_empty() {
             return;
         }
         let writes = self.take_unannounced();
+        let members = view.members.union(&view.reachable).copied();
+        let message = (self.outbox.lock()).add(now.mono, members, channel, payload, writes.clone());
         for &to in &view.reachable {
-            if !writes.is_empty() {
-                let message = PrimaryMessage::Preceding(writes.clone()).into();
-                effects.push(Effect::Send { to, message });
-            }
-            let message = PeerMessage::Published {
-                channel: channel.clone(),
-                payload: payload.clone(),
-            };
-            effects.push(Effect::Send { to, message });
+            send(call, to, writes.clone(), [message.clone()]);
         }
+    }
+
+    /// Sends the messages again that members lack, and asks the members how far they have got. The caller
+    /// must carry out the effects before it [publishes](Self::publish) again.
+    pub fn transmit(&self, now: Now, effects: &mut Vec<Effect>) {
+        if self.copies.breaks(InjectedFault::SendMessagesOnce) {
+            return;
+        }
+        let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
+        let due = (self.outbox.lock()).take_due(now.mono, |id| view.reachable.contains(id));
+        for Transmission {
+            to,
+            preceding,
+            messages,
+        } in due
+        {
+            // This node may have become isolated since it announced the writes.
+            let writes = preceding.into_iter().filter_map(|(id, dots)| {
+                let shard = self.copies.shard_of(id).lock();
+                let dots = dots.above(shard.backlogs.get(&id).unwrap_or(&VersionVector::new()));
+                (!dots.is_empty()).then_some((id, dots))
+            });
+            send(call, to, writes.collect(), messages);
+        }
+    }
+
+    /// Handles a peer's message of the broadcast.
+    pub(crate) fn receive(&self, call: &mut Call<'_>, from: NodeId, message: BroadcastMessage) {
+        match message {
+            BroadcastMessage::Published(message) => {
+                if self.inboxes.lock().accept(from, &message) {
+                    let NumberedMessage {
+                        channel,
+                        payload,
+                        age,
+                        ..
+                    } = Arc::unwrap_or_clone(message);
+                    call.push(Effect::Published {
+                        channel,
+                        payload,
+                        age,
+                    });
+                }
+            }
+            BroadcastMessage::Probe(probe) => {
+                let (receipt, gap) = self.inboxes.lock().answer(from, &probe);
+                send(call, from, Vec::new(), [BroadcastMessage::Receipt(receipt)]);
+                call.extend(gap.map(Effect::MessagesMissed));
+            }
+            BroadcastMessage::Receipt(receipt) => {
+                let is_due = self.outbox.lock().note_receipt(from, receipt);
+                call.extend(is_due.then_some(Effect::Transmit));
+            }
+        }
+    }
+
+    /// Notes that a stream to or from a peer is new.
+    pub(crate) fn relinked(&self, call: &mut Call<'_>, peer: NodeId) {
+        let is_due = self.outbox.lock().note_relinked(peer);
+        call.extend(is_due.then_some(Effect::Transmit));
+    }
+
+    pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
+        let view = self.copies.view();
+        let is_member = |id: &NodeId| view.members.contains(id) || view.reachable.contains(id);
+        let is_due = (self.outbox.lock()).handle_timeout(call.now().mono, is_member);
+        call.extend(is_due.then_some(Effect::Transmit));
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        self.outbox.lock().poll_timeout()
+    }
+}
+
+/// Sends messages to a peer, after the writes that they must not overtake.
+fn send(
+    call: &mut Call<'_>,
+    to: NodeId,
+    preceding: Frontier,
+    messages: impl IntoIterator<Item = BroadcastMessage>,
+) {
+    if !preceding.is_empty() {
+        call.send(to, PrimaryMessage::Preceding(preceding).into());
+    }
+    for message in messages {
+        call.send(to, PeerMessage::Broadcast(message));
     }
 }
 
@@ -119,8 +212,6 @@ mod tests {
 
     use std::time::Duration;
 
-    use netdb_core::clock::NodeId;
-    use netdb_core::machine::{Instant, Now};
     use netdb_store::engine::Memory;
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
@@ -140,15 +231,13 @@ mod tests {
         let node: Node = Node::open(&params(me), &engine, rng, now).unwrap();
         let (channel, payload) = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
         let mut effects = Vec::new();
-        node.announcer().publish(&channel, &payload, &mut effects);
-        assert!(effects.is_empty(), "nobody is within reach");
-
         node.cluster().reach(now, peers.into(), &mut Vec::new());
-        node.announcer().publish(&channel, &payload, &mut effects);
-        let message = PeerMessage::Published {
-            channel: channel.clone(),
-            payload: payload.clone(),
+        node.announcer()
+            .publish(now, &channel, &payload, &mut effects);
+        let Some(Effect::Send { message, .. }) = effects.first() else {
+            panic!("{effects:?}");
         };
+        let message = message.clone();
         let to = |to| Effect::Send {
             to,
             message: message.clone(),
@@ -156,7 +245,15 @@ mod tests {
         assert_eq!(effects, peers.map(to));
 
         effects.clear();
-        node.receive(now, peers[0], message, &mut effects);
-        assert_eq!(effects, [Effect::Published { channel, payload }]);
+        node.receive_all(now, peers[0], [message.clone(), message], &mut effects);
+        let age = Duration::ZERO;
+        assert_eq!(
+            effects,
+            [Effect::Published {
+                channel,
+                payload,
+                age
+            }]
+        );
     }
 }

@@ -173,7 +173,7 @@ impl Node {
             fork(),
             now,
         ));
-        let announcer = Arc::new(Announcer::new(copies.clone()));
+        let announcer = Arc::new(Announcer::new(copies.clone(), params.member.generation));
         let incoming = Arc::new(IncomingRows::new(
             copies.clone(),
             anti_entropy.clone(),
@@ -470,8 +470,14 @@ impl Node {
             PeerMessage::Used(hashes) => self.copies.changes().history().note_told(&hashes),
             PeerMessage::Survey(message) => call.push(Effect::Survey { from, message }),
             PeerMessage::Published { channel, payload } => {
-                call.push(Effect::Published { channel, payload })
+                let age = Duration::ZERO;
+                call.push(Effect::Published {
+                    channel,
+                    payload,
+                    age,
+                })
             }
+            PeerMessage::Broadcast(message) => self.announcer.receive(call, from, message),
 
             // What differs, and which member holds what.
             PeerMessage::Watermark(message) => {
@@ -570,6 +576,12 @@ impl Node {
         self.coordinator.end_waits(call);
     }
 
+    /// Notes that a stream to or from a reachable peer is new. The former stream may have lost messages.
+    pub fn relinked(&self, now: Now, peer: NodeId, effects: &mut Vec<Effect>) {
+        self.cluster.relinked(now, peer, effects);
+        self.announcer.relinked(&mut Call::new(now, effects), peer);
+    }
+
     /// Does all work that is due.
     pub fn handle_timeout(&self, now: Now, effects: &mut Vec<Effect>) {
         let call = &mut Call::new(now, effects);
@@ -579,6 +591,7 @@ impl Node {
             self.decisions.inbox().note_writes(call);
         }
         self.coordinator.handle_timeout(call);
+        self.announcer.handle_timeout(call);
         self.copies.report_expired(call);
         if *self.housekeeping_due.lock() <= now.mono {
             *self.housekeeping_due.lock() = now.mono + HOUSEKEEPING_INTERVAL;
@@ -600,6 +613,7 @@ impl Node {
         let waits = [
             self.eviction.has_work().then(Instant::default),
             self.coordinator.poll_timeout(),
+            self.announcer.poll_timeout(),
             self.anti_entropy.poll_timeout(),
             self.incoming.poll_timeout(),
             self.copies.installs().due(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{Hlc, NodeId};
@@ -12,6 +13,7 @@ use netdb_core::placement::{PartitionId, Phase, RosterError};
 use netdb_store::exchange::Push;
 use netdb_store::{Applied, NoRoom, Refusal, StoreError};
 
+use crate::broadcast::MessageGap;
 use crate::group_status::GroupNote;
 use crate::message::{ForwardId, PeerMessage, SurveyMessage};
 use crate::reply::Reply;
@@ -68,7 +70,13 @@ pub enum Effect {
         channel: Bytes,
         /// The message.
         payload: Bytes,
+        /// How long ago the message was published, at least. Later subscriptions do not get it.
+        age: Duration,
     },
+    /// Tell the subscribers on this node that they may have missed messages.
+    MessagesMissed(MessageGap),
+    /// Call `Announcer::transmit`.
+    Transmit,
     /// Pass a member's question to the server, or its answer to the survey that waits.
     Survey {
         /// The member.

@@ -12,11 +12,12 @@
 //!
 //! The crate also has the messages and log entries of decisions, the messages about leases, the
 //! [`Referee`] of overlapping writes, the one way to wait until a copy has certain writes
-//! ([`WriteWait`]), and the order in which a node takes its locks.
+//! ([`WriteWait`]), the [`Outbox`] of published messages, and the order in which a node takes its locks.
 //!
 //! Not here, on purpose: a queue of hints for unreachable replicas (anti-entropy replaces it),
 //! retransmission of writes for which no client waits, and failure detection.
 
+mod broadcast;
 mod change;
 mod decision;
 mod early;
@@ -49,6 +50,7 @@ mod write_wait;
 mod wait_queue;
 mod waits;
 
+pub use broadcast::{BroadcastMessage, Inboxes, MessageGap, NumberedMessage, Outbox, Transmission};
 pub use change::{Change, Changed, Deadline, ExpiryCondition, Lifetime, OnlyIf, SetExpiry};
 pub use decision::{CLAIM_OVERDUE_AFTER, PrimaryMessage, TURN_MAX};
 pub use elements::{

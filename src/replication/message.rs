@@ -13,6 +13,7 @@ use netdb_store::exchange::{
 };
 use serde::{Deserialize, Deserializer, Serialize, de};
 
+use crate::broadcast::BroadcastMessage;
 use crate::decision::PrimaryMessage;
 use crate::group::GroupMessage;
 use crate::lease::LeaseMessage;
@@ -176,7 +177,8 @@ pub enum PeerMessage {
         /// Whether the answerer never had more than it has now, and the asker has all of that.
         is_all: bool,
     },
-    /// A message that a client of the sender published. Nodes do not store, answer or forward it.
+    /// A published message without a number, which is delivered as it comes. This program sends
+    /// [`PeerMessage::Broadcast`] instead.
     Published {
         /// The channel.
         channel: Bytes,
@@ -221,6 +223,8 @@ pub enum PeerMessage {
     /// In a bundle: the [last dots above gaps](Clock::tops_above_gaps) that the writer of the push before
     /// this part had seen (PROTOCOL R70).
     AboveGaps(Arc<DotSet>),
+    /// A published message, or a question or answer about its delivery (PROTOCOL R103).
+    Broadcast(BroadcastMessage),
 }
 
 /// Refuses a bundle within a bundle, because deep nesting would overflow the stack of the decoder.

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use netdb_core::object::CollectionKind;
-use netdb_node::replication::PeerMessage;
+use netdb_node::replication::{BroadcastMessage, PeerMessage};
 use netdb_node::request::{Reply, Request};
 
 use crate::system::striped::Striped;
@@ -100,7 +100,7 @@ counters! {
     /// Other messages to peers that were dropped: no link, a full queue, or a broken link.
     messages_dropped,
     /// Published messages that were dropped on the way to a peer: no link, a full queue, or a
-    /// broken link. That peer's subscribers never get them.
+    /// broken link. They are sent again while this node keeps them.
     published_dropped,
     /// Copies of partitions that this node deleted because they moved to other members.
     copies_dropped,
@@ -169,7 +169,7 @@ impl Counters {
     pub(super) fn dropped(&self, message: &PeerMessage) {
         match message {
             PeerMessage::Push { .. } => self.pushes_dropped.one(),
-            PeerMessage::Published { .. } => self.published_dropped.one(),
+            PeerMessage::Broadcast(BroadcastMessage::Published(_)) => self.published_dropped.one(),
             _ => self.messages_dropped.one(),
         }
     }

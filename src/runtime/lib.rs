@@ -74,7 +74,7 @@
 //! - Only authenticated data is parsed, and every queue, buffer and number of connections has a
 //!   named limit.
 //! - A full queue drops messages about data and never delays the sender: sync replaces dropped
-//!   pushes. No node stores published messages, so their publishers wait for a crowded link.
+//!   pushes. A node keeps only few published messages, so their publishers wait for a crowded link.
 //! - The data plane never delays the membership task, which publishes snapshots.
 //! - No part holds a handle, and no part holds one below it in the table. So the data directory is
 //!   released when the tasks have ended and the last handle is dropped.
@@ -124,7 +124,7 @@ pub use hooks::{
     ClientCounters, CommandLatency, LocalCommands, LocalFailure, LocalReplies, ServerHooks,
 };
 pub use lifecycle::{Lifecycle, NotReady};
-pub use messages::{ExpiryListener, Listener, ListenerId, Messages};
+pub use messages::{ExpiryListener, Listener, ListenerId, Messages, Subscribed};
 pub use netdb_core::placement::is_system_key;
 pub use netdb_store::Authorship;
 pub use operator::Operator;

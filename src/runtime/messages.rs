@@ -1,20 +1,44 @@
-//! Delivers published messages: at once to the listeners of this node, and in order to the other
-//! members.
+//! Delivers published messages to the listeners of this node.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::object::{Lapse, Namespace, user_key};
-use netdb_node::{Effect, Node};
+use netdb_node::Node;
 use netdb_store::{ChangeListener, Changes};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 
-/// Gets a channel and a payload that was published there. Returns how many subscribers received it.
-///
-/// It runs on the task of the publisher or of the peer's stream, and must not block.
-pub type Listener = Arc<dyn Fn(&Bytes, &Bytes) -> usize + Send + Sync>;
+use crate::system::clock::since_boot;
+
+/// Gets what is published in the cluster. Its methods run on the task of the publisher or of a peer's
+/// stream, and must not block.
+pub trait Listener: Send + Sync {
+    /// Passes a message to the subscriptions that [precede](Subscribed::precedes) it. Returns their number.
+    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize;
+
+    /// Notes that messages to unknown channels were lost, of which the last has this age.
+    fn note_gap(&self, age: Duration);
+}
+
+/// When a subscription began. A message may come late, and must not reach a client that has subscribed
+/// since: that client may have had the message through another node.
+#[derive(Clone, Copy, Debug)]
+pub struct Subscribed(Duration);
+
+impl Subscribed {
+    /// The present moment.
+    pub fn now() -> Self {
+        Self(since_boot())
+    }
+
+    /// Whether the subscription existed when a message of this age was published.
+    pub fn precedes(self, age: Duration) -> bool {
+        age.is_zero() || since_boot().saturating_sub(self.0) >= age
+    }
+}
 
 /// Returns the messages (channel, payload) to publish when this key of this database expires. Must
 /// not block.
@@ -28,12 +52,9 @@ pub struct ListenerId(u64);
 pub struct Messages {
     node: Arc<Node>,
     /// One for each server in front of the node, and for each subscription of the program around it.
-    listeners: RwLock<Vec<(ListenerId, Listener)>>,
+    listeners: RwLock<Vec<(ListenerId, Arc<dyn Listener>)>>,
     last_id: AtomicU64,
     for_expired: RwLock<Vec<ExpiryListener>>,
-    /// Held while a message is queued, so that no message overtakes the writes that an earlier
-    /// message must follow.
-    sending: Mutex<()>,
 }
 
 impl Messages {
@@ -43,21 +64,25 @@ impl Messages {
             listeners: RwLock::default(),
             last_id: AtomicU64::new(0),
             for_expired: RwLock::default(),
-            sending: Mutex::default(),
         }
     }
 
     /// Passes a message to all listeners. Returns how many subscribers received it.
-    pub(crate) fn tell(&self, channel: &Bytes, payload: &Bytes) -> usize {
+    pub(crate) fn tell(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize {
         self.listeners
             .read()
             .iter()
-            .map(|(_, listener)| listener(channel, payload))
+            .map(|(_, listener)| listener.deliver(channel, payload, age))
             .sum()
     }
 
+    /// Tells all listeners that messages were lost, of which the last has this age.
+    pub(crate) fn tell_gap(&self, age: Duration) {
+        (self.listeners.read().iter()).for_each(|(_, listener)| listener.note_gap(age));
+    }
+
     /// Passes everything that is published in the cluster to `listener`, until it is removed.
-    pub fn listen(&self, listener: Listener) -> ListenerId {
+    pub fn listen(&self, listener: Arc<dyn Listener>) -> ListenerId {
         let id = ListenerId(self.last_id.fetch_add(1, Relaxed));
         self.listeners.write().push((id, listener));
         id
@@ -99,22 +124,5 @@ impl Messages {
             .iter()
             .flat_map(|listener| listener(database, &key, lapse))
             .collect()
-    }
-
-    /// Tells this node's listeners, and has `send` queue the messages for the other members. Returns how
-    /// many subscribers this node has.
-    pub(crate) fn publish(
-        &self,
-        channel: &Bytes,
-        payload: &Bytes,
-        send: impl FnOnce(Vec<Effect>),
-    ) -> usize {
-        let told = self.tell(channel, payload);
-        let (_sending, mut effects) = (self.sending.lock(), Vec::new());
-        self.node
-            .announcer()
-            .publish(channel, payload, &mut effects);
-        send(effects);
-        told
     }
 }

@@ -59,14 +59,6 @@ pub enum Patience {
     ExceptStalling,
 }
 
-impl Patience {
-    /// Whether the question is repeated on a new stream. The question for the receivers of a message is not,
-    /// because the former stream may have lost that message too.
-    fn outlasts_links(self) -> bool {
-        self != Self::ExceptStalling
-    }
-}
-
 /// A question that is on its way. Dropping it forgets the answers.
 pub struct Survey {
     surveys: Arc<Surveys>,
@@ -106,9 +98,7 @@ impl Survey {
         let (surveys, id) = (&self.surveys, self.id);
         let mut awaited = 0;
         let is_expected = || {
-            if patience.outlasts_links() {
-                surveys.ask_again(id);
-            }
+            surveys.ask_again(id);
             awaited = surveys.give_up_failed(id, patience, self.stopwatch.elapsed());
             awaited > 0
         };
@@ -401,7 +391,7 @@ impl Surveys {
     /// Whether an answer of this member can still be expected, after the survey has `waited` so long.
     fn may_answer(&self, member: NodeId, patience: Patience, waited: Duration) -> bool {
         let (leases, now) = (self.node.copies().leases(), self.members.clock().now().mono);
-        if patience.outlasts_links() && leases.is_waking_at(now) {
+        if leases.is_waking_at(now) {
             return true;
         }
         let Some(silence) = self.heard.lock().get(&member).map(Instant::elapsed) else {

@@ -15,7 +15,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Handle, StartError, start};
+use super::{Handle, Listener, StartError, start};
 use crate::transport::ports::{Sockets, bind};
 
 /// The limit of every wait. Only an overloaded machine takes longer.
@@ -203,13 +203,7 @@ async fn three_nodes_converge() {
 async fn a_burst_of_messages_reaches_another_node() {
     let nodes = cluster(2).await;
     let heard = std::sync::Arc::new(parking_lot::Mutex::new(Vec::new()));
-    let list = heard.clone();
-    nodes[1]
-        .messages()
-        .listen(std::sync::Arc::new(move |channel: &Bytes, _: &Bytes| {
-            list.lock().push(channel.clone());
-            1
-        }));
+    nodes[1].messages().listen(heard.clone());
     eventually("the link carries messages", || {
         nodes[0].publish(&Bytes::new(), &Bytes::new());
         !heard.lock().is_empty()
@@ -539,4 +533,14 @@ async fn a_long_value_on_a_slow_stream_costs_no_lease() {
         timeout(SEVERAL_LEASES / 4, read_under_lease()).await,
         Ok(true)
     );
+}
+
+/// Records the channel of each message.
+impl Listener for parking_lot::Mutex<Vec<Bytes>> {
+    fn deliver(&self, channel: &Bytes, _: &Bytes, _: Duration) -> usize {
+        self.lock().push(channel.clone());
+        1
+    }
+
+    fn note_gap(&self, _: Duration) {}
 }

@@ -108,6 +108,11 @@ impl Failure {
         "ERR disconnected: messages that this client had not read took too much memory, and were \
          dropped; read faster or subscribe to less, then subscribe again",
     );
+    /// The last reply to a subscriber whose node has missed messages.
+    pub(super) const MESSAGES_MISSED: Self = Self::constant(
+        "ERR disconnected: this node was cut off from another one, and has missed messages that \
+         were published there; subscribe again",
+    );
 
     const fn constant(line: &'static str) -> Self {
         Self {

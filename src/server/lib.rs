@@ -182,10 +182,7 @@ pub async fn serve_table(
 /// Passes the node's messages, expiries and changes on to clients. The returned future keeps the
 /// shared settings equal to those of the cluster.
 fn serve_messages(node: &Handle, shared: &Arc<ServerState>) -> impl Future<Output = ()> + use<> {
-    let subscribers = Arc::clone(&shared.subscribers);
-    node.messages().listen(Arc::new(move |channel, payload| {
-        subscribers.deliver(channel, payload)
-    }));
+    node.messages().listen(shared.subscribers.clone());
     let state = Arc::clone(shared);
     node.messages()
         .listen_expired(Arc::new(move |database, key, lapse| {

@@ -266,8 +266,8 @@ pub enum InjectedFault {
     AskFarWithoutLease,
     /// N137: the system partition has no leases (R102).
     LeaveSystemUnleased,
-    /// N138: after a stall, a node serves its clients as soon as a majority has answered (R103).
-    ServeBeforeRelinking,
+    /// N138: a published message is sent only once (R103).
+    SendMessagesOnce,
     /// N139: a write that was sent to the primary still waits for it when its node is isolated (R104).
     AwaitPrimaryInIsolation,
     /// N140: an owner that fetches a forwarded write gets no report of it (R105).

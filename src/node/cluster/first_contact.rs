@@ -121,7 +121,7 @@ impl Cluster {
 
     /// A stream to or from a reachable `peer` is new. The one before may have lost requests or
     /// their answers, so those that still wait for the peer are sent again.
-    pub fn relinked(&self, now: Now, peer: NodeId, effects: &mut Vec<Effect>) {
+    pub(crate) fn relinked(&self, now: Now, peer: NodeId, effects: &mut Vec<Effect>) {
         self.send_again(&mut Call::new(now, effects), peer);
         for mut shard in self.copies.each_shard() {
             shard.forwards.relinked(now.mono, peer);

@@ -64,10 +64,6 @@ const fn as_given(length: Duration) -> Duration {
 /// The pause between two requests. A lease outlasts two that are lost.
 const RENEWAL: Duration = Duration::from_millis(100);
 
-/// How long commands wait after a stall for members that are no part of the majority. A link opens within
-/// milliseconds, but its peer may be down.
-const RELINKING_MAX: Duration = Duration::from_secs(1);
-
 /// A timeout grows by this multiple of the congestion, and so by less than ten seconds.
 const TIMEOUT_CONGESTIONS: u32 = 5;
 
@@ -164,15 +160,9 @@ impl Leases {
     fn publish(&self, now: Instant, state: &mut LeaseState) {
         let (mut all_until, mut is_isolated) = (Some(FOREVER), false);
         let mut in_minority = BTreeSet::new();
-        // Peers close their links to a stalled node, and a published message is sent only once. So commands
-        // wait for a moment until all links work again, and not only those of a majority (R103).
-        let is_relinking = self.has_stalled_within(now, RELINKING_MAX)
-            && !state.have_all_answered(self.running_since(now))
-            && !self.breaks(InjectedFault::ServeBeforeRelinking);
         let partitions = self.options.keyspace.all_and_system().zip(&self.partitions);
         for ((id, shared), standing) in partitions.zip(state.standings(now)) {
-            let until = (standing.current_until).filter(|_| id != SYSTEM || !is_relinking);
-            store(&shared.current_until, encoded(until));
+            store(&shared.current_until, encoded(standing.current_until));
             store(&shared.agreed_until, encoded(standing.agreed_until));
             store(&shared.source, standing.source.unwrap_or_default().0);
             (shared.is_isolated).store(standing.is_isolated, Ordering::Release);

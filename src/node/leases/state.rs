@@ -510,13 +510,6 @@ impl LeaseState {
         self.givers.get(&id)?.answered()
     }
 
-    /// Whether each giver has answered a request that was sent at `since` or later, and is reachable. A new link
-    /// carries requests before the view has that link, and messages are published by the view.
-    pub(super) fn have_all_answered(&self, since: Instant) -> bool {
-        (self.givers.iter())
-            .all(|(id, giver)| giver.answered() >= Some(since) && self.view.reachable.contains(id))
-    }
-
     pub(super) fn suspect_if_silent(&mut self, now: Instant, id: NodeId) -> bool {
         self.listen_to(now, id);
         let has_failed = self.has_failed(id);

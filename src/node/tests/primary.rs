@@ -484,9 +484,9 @@ fn reads_after_a_message_wait_for_the_decision_before_it() {
     assert_eq!(nodes.winners(), [2]);
 
     let publish = |nodes: &mut Nodes| {
-        nodes.call(2, |node, _, effects| {
+        nodes.call(2, |node, now, effects| {
             node.announcer()
-                .publish(&"changed".into(), &"key".into(), effects);
+                .publish(now, &"changed".into(), &"key".into(), effects);
         });
     };
     publish(&mut nodes);

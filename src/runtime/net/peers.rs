@@ -140,7 +140,7 @@ impl Peers {
                 self.node.cluster().reach(now, reachable, effects);
             }
             for peer in relinked.intersection(&told.reachable) {
-                self.node.cluster().relinked(now, *peer, effects);
+                self.node.relinked(now, *peer, effects);
                 self.surveys.note_relinked(*peer);
             }
         });

@@ -20,7 +20,7 @@ use netdb_node::long_traffic::LongTraffic;
 use netdb_node::replication::{PeerMessage, Reply, Request};
 use netdb_node::request::ConsistencyLevel;
 use netdb_node::{Ahead, Effect, Node};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -59,6 +59,8 @@ pub(crate) struct DataPlane {
     lease_datagrams: Arc<LeaseDatagrams>,
     counters: Arc<Counters>,
     messages: Arc<Messages>,
+    /// Held while published messages are numbered and queued, so that the links get them in that order.
+    sending: Mutex<()>,
     surveys: Arc<Surveys>,
     members: Arc<Members>,
     settings: Arc<LiveSettings>,
@@ -99,6 +101,7 @@ impl DataPlane {
             links,
             counters,
             messages,
+            sending: Mutex::default(),
             surveys,
             commits: WholeCommits::default(),
             turn_runner: RwLock::default(),
@@ -208,8 +211,18 @@ impl DataPlane {
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
-                Effect::Published { channel, payload } => {
-                    _ = self.messages.tell(&channel, &payload)
+                Effect::Published {
+                    channel,
+                    payload,
+                    age,
+                } => _ = self.messages.tell(&channel, &payload, age),
+                Effect::MessagesMissed(gap) => {
+                    self.tell_of_gap(gap.sender);
+                    self.messages.tell_gap(gap.age);
+                }
+                Effect::Transmit => {
+                    let _sending = self.sending.lock();
+                    self.act(|now, effects| self.node.announcer().transmit(now, effects));
                 }
                 Effect::Expired { key, lapse } => {
                     self.publish_all(&self.messages.of_expired(&key, lapse));
@@ -267,8 +280,14 @@ impl DataPlane {
 
     /// Publishes to every subscriber in the cluster. Returns how many subscribers this node has.
     pub(crate) fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
-        self.messages
-            .publish(channel, payload, |effects| self.execute(effects))
+        let told = self.messages.tell(channel, payload, Duration::ZERO);
+        let _sending = self.sending.lock();
+        self.act(|now, effects| {
+            self.node
+                .announcer()
+                .publish(now, channel, payload, effects)
+        });
+        told
     }
 
     fn publish_all(&self, messages: &[(Bytes, Bytes)]) {

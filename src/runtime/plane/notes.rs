@@ -262,6 +262,12 @@ impl DataPlane {
             }
         }
     }
+
+    pub(super) fn tell_of_gap(&self, peer: NodeId) {
+        log_limited!(self.limiter, "messages missed" => warn, %peer,
+            "a peer could not keep its published messages until its link was back; disconnecting the subscribers that may have missed some"
+        );
+    }
 }
 
 /// A note, and the partitions whose groups have reported it.

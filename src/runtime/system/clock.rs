@@ -118,7 +118,7 @@ pub(crate) fn whole_ms(duration: Duration) -> u64 {
 /// Monotonic time that includes the time for which the machine has slept. Otherwise the node's time
 /// would be late after the machine wakes up.
 #[cfg(any(target_os = "linux", target_os = "android"))]
-fn since_boot() -> Duration {
+pub(crate) fn since_boot() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let secs = u64::try_from(time.tv_sec).unwrap_or(0);
     Duration::new(secs, u32::try_from(time.tv_nsec).unwrap_or(0))
@@ -127,7 +127,7 @@ fn since_boot() -> Duration {
 /// Other systems have no such clock in the standard library. After sleep, the time is late until
 /// the members' clocks, or the system clock of a single node, have been checked.
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
-fn since_boot() -> Duration {
+pub(crate) fn since_boot() -> Duration {
     static FIRST: std::sync::LazyLock<std::time::Instant> =
         std::sync::LazyLock::new(std::time::Instant::now);
     FIRST.elapsed()

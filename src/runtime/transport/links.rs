@@ -433,6 +433,7 @@ mod tests {
 
     use super::*;
     use crate::transport::queue::CROWDED_BYTES;
+    use crate::transport::queue::tests::published;
 
     /// A link that is down already.
     fn closed() -> Outgoing {
@@ -474,10 +475,7 @@ mod tests {
         let links = Arc::new(Links::default());
         let (slow, dead) = (open(&links, NodeId(1)), open(&links, NodeId(2)));
         assert!(!links.are_crowded());
-        let message = PeerMessage::Published {
-            channel: "news".into(),
-            payload: vec![0; CROWDED_BYTES].into(),
-        };
+        let message = published(CROWDED_BYTES);
         for peer in [1, 2, 1, 2] {
             assert!(links.send(NodeId(peer), message.clone()).is_ok());
         }
@@ -498,10 +496,7 @@ mod tests {
     async fn clients_wait_for_a_silent_peer_only_when_much_more_is_queued() {
         let links = Links::default();
         open(&links, NodeId(1));
-        let message = PeerMessage::Published {
-            channel: "news".into(),
-            payload: vec![0; CROWDED_BYTES].into(),
-        };
+        let message = published(CROWDED_BYTES);
         assert!(links.send(NodeId(1), message.clone()).is_ok() && links.are_crowded());
         assert!(timeout(20 * SILENT_AFTER, links.eased()).await.is_ok());
         (0..8).for_each(|_| assert!(links.send(NodeId(1), message.clone()).is_ok()));

@@ -2,7 +2,7 @@
 //!
 //! The queue says when it is *crowded*. Clients that publish or write much then wait until it is not,
 //! so it seldom fills up. If it does, messages are dropped: sync replaces a push, and a client whose
-//! request or reply is lost gets an error. Nothing replaces a published message, so these are
+//! request or reply is lost gets an error. Published messages come in floods, so these are
 //! counted apart. So are pushes for which nobody waits: a slow link to another region must neither hold
 //! clients up nor displace other messages.
 
@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use netdb_core::object::Row;
-use netdb_node::replication::{PeerMessage, PrimaryMessage};
+use netdb_node::replication::{BroadcastMessage, PeerMessage, PrimaryMessage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -213,7 +213,7 @@ impl PeerQueue {
 /// floods.
 fn is_for_subscribers(message: &PeerMessage) -> bool {
     match message {
-        PeerMessage::Published { .. } | PeerMessage::Survey(_) => true,
+        PeerMessage::Broadcast(_) | PeerMessage::Survey(_) => true,
         PeerMessage::Primary(message) => matches!(**message, PrimaryMessage::Preceding(_)),
         _ => false,
     }
@@ -232,7 +232,9 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Forward(forward) => forward.request.bytes(),
         PeerMessage::Ran(_, reply) | PeerMessage::RanFor(.., reply) => reply.bytes(),
         PeerMessage::Forwarded(_, reply) => reply.as_ref().map_or(0, |reply| reply.bytes()),
-        PeerMessage::Published { channel, payload } => channel.len().saturating_add(payload.len()),
+        PeerMessage::Broadcast(BroadcastMessage::Published(message)) => {
+            message.channel.len().saturating_add(message.payload.len())
+        }
         PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Group(message) => message.bytes(),
@@ -255,11 +257,19 @@ fn rows_weight(rows: &[(Bytes, Row)]) -> usize {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use netdb_core::placement::PartitionId;
-    use netdb_node::replication::{PartitionHash, Reply};
+    use netdb_node::replication::{NumberedMessage, PartitionHash, Reply};
 
     use super::*;
+
+    pub(crate) fn published(bytes: usize) -> PeerMessage {
+        let message = NumberedMessage {
+            payload: vec![0; bytes].into(),
+            ..NumberedMessage::default()
+        };
+        PeerMessage::Broadcast(BroadcastMessage::Published(message.into()))
+    }
 
     fn taken(queue: &PeerQueue) -> VecDeque<PeerMessage> {
         let mut taken = VecDeque::new();
@@ -300,10 +310,7 @@ mod tests {
     #[test]
     fn published_messages_and_writes_do_not_crowd_each_other_out() {
         let queue = PeerQueue::default();
-        let message = PeerMessage::Published {
-            channel: "news".into(),
-            payload: vec![0; CROWDED_BYTES / 2].into(),
-        };
+        let message = published(CROWDED_BYTES / 2);
         assert!(queue.put(message.clone()).is_ok() && !queue.is_crowded());
         assert!(queue.put(message.clone()).is_ok() && queue.is_crowded());
         while queue.put(PeerMessage::Root(1)).is_ok() {}

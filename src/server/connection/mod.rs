@@ -58,7 +58,7 @@ use crate::execute::writes;
 use crate::failure::Failure;
 use crate::monitoring::{BlockedClient, Meter};
 use crate::primary::pipeline::may_overtake;
-use crate::pubsub::mailbox::Mail;
+use crate::pubsub::mailbox::{Loss, Mail};
 use crate::pubsub::publishing::may_misplace_message;
 use crate::spec::{Context, Session, await_disk};
 use crate::state::{Registration, ServerState};
@@ -557,8 +557,8 @@ impl Connection {
         if self.session.transaction.is_running() || self.end.is_some() {
             return Rest::NeedsInput;
         }
-        if mailbox.is_overrun() {
-            self.end_overrun();
+        if let Some(loss) = mailbox.loss() {
+            self.end_after(loss);
             return Rest::NeedsInput;
         }
         // The other keys of a decision that is being applied belong in the same invalidation.
@@ -592,17 +592,20 @@ impl Connection {
         }
     }
 
-    /// Ends the connection of a subscriber that is too far behind. The error follows the output
+    /// Ends the connection of a subscriber that has lost messages. The error follows the output
     /// that it has not read yet, and it has as long to read the error as any reply.
-    fn end_overrun(&mut self) {
+    fn end_after(&mut self, loss: Loss) {
         self.shared.stats.subscribers_dropped.one();
         self.session.subscriptions.clear();
         self.session.show_subscriptions();
         // Within a message the client would take the error for a part of it.
         if !self.is_amid_message {
-            self.replies.push_failure(&Failure::OVERRUN);
+            self.replies.push_failure(&match loss {
+                Loss::Overrun => Failure::OVERRUN,
+                Loss::Gap => Failure::MESSAGES_MISSED,
+            });
         }
-        self.end = Some(Disconnect::Overrun);
+        self.end = Some(Disconnect::MessagesLost);
     }
 
     /// Bytes that are encrypted and not sent yet.

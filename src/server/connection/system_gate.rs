@@ -2,7 +2,6 @@
 //! and order of databases (PROTOCOL R102).
 //!
 //! A command takes these from memory before it sends any request, so the lease of its key comes too late.
-//! After a stall, the gate also keeps messages from being published into closed links (R103).
 
 use std::time::Duration;
 

@@ -42,8 +42,8 @@ pub(crate) enum Disconnect {
     LongPipeline,
     /// The client was silent for too long.
     Idle,
-    /// The client did not read its messages fast enough.
-    Overrun,
+    /// The client has lost messages: it read too slowly, or its node missed them.
+    MessagesLost,
     /// The socket failed.
     Failed(io::Error),
 }

@@ -248,7 +248,7 @@ pub(crate) enum Mail {
 #[derive(Debug, Default)]
 pub struct Mailbox {
     letters: Mutex<Letters>,
-    /// Whether an entry waits or the mailbox is overrun. Most clients never get one, and their
+    /// Whether an entry waits or the mailbox is closed. Most clients never get one, and their
     /// commands take no lock here.
     has_news: AtomicBool,
     /// Notified when an entry was put in. Only the connection's task waits for it.
@@ -265,13 +265,22 @@ struct Letters {
     longest: usize,
     /// Bytes of the first entry's payload that were taken in parts.
     taken: usize,
-    is_overrun: bool,
+    loss: Option<Loss>,
+}
+
+/// Why a client has lost messages. The client gets no more then, and must be dropped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Loss {
+    /// The client has read too slowly.
+    Overrun,
+    /// Messages of another node have not reached this one.
+    Gap,
 }
 
 impl Letters {
-    fn overrun() -> Self {
+    fn closed(loss: Loss) -> Self {
         Self {
-            is_overrun: true,
+            loss: Some(loss),
             ..Self::default()
         }
     }
@@ -333,7 +342,7 @@ impl Mailbox {
     /// lost, and the client gets no more and must be dropped.
     pub(super) fn put(&self, delivery: Delivery) -> bool {
         let mut letters = self.letters.lock();
-        if letters.is_overrun {
+        if letters.loss.is_some() {
             return false;
         }
         let last = letters.waiting.back();
@@ -346,7 +355,7 @@ impl Mailbox {
         if fits {
             letters.waiting.push_back(delivery)
         } else {
-            *letters = Letters::overrun()
+            *letters = Letters::closed(Loss::Overrun)
         }
         self.wake(letters);
         fits
@@ -371,9 +380,9 @@ impl Mailbox {
     }
 
     /// Deletes the waiting entries. The client gets no more and must be dropped.
-    pub(super) fn overrun(&self) {
+    pub(super) fn close(&self, loss: Loss) {
         let mut letters = self.letters.lock();
-        *letters = Letters::overrun();
+        *letters = Letters::closed(loss);
         self.wake(letters);
     }
 
@@ -403,16 +412,16 @@ impl Mailbox {
 
     /// Takes all entries. No part of one must have been taken.
     pub(crate) fn take_all(&self) -> VecDeque<Delivery> {
-        let Some(mut letters) = self.news().filter(|letters| !letters.is_overrun) else {
+        let Some(mut letters) = self.news().filter(|letters| letters.loss.is_none()) else {
             return VecDeque::new();
         };
         self.has_news.store(false, Ordering::Release);
         std::mem::take(&mut *letters).waiting
     }
 
-    /// Whether the client must be dropped.
-    pub(crate) fn is_overrun(&self) -> bool {
-        self.news().is_some_and(|letters| letters.is_overrun)
+    /// Why the client must be dropped, if it must.
+    pub(crate) fn loss(&self) -> Option<Loss> {
+        self.news()?.loss
     }
 
     /// Waits until the client must be dropped or, with `for_messages`, until there is an entry.
@@ -420,14 +429,14 @@ impl Mailbox {
     pub(crate) async fn wait(&self, for_messages: bool) {
         let is_over = || {
             self.news()
-                .is_some_and(|letters| letters.is_overrun || for_messages)
+                .is_some_and(|letters| letters.loss.is_some() || for_messages)
         };
         while !is_over() {
             self.arrived.notified().await;
         }
     }
 
-    /// The entries, if there are any or the mailbox is overrun.
+    /// The entries, if there are any or the mailbox is closed.
     fn news(&self) -> Option<MutexGuard<'_, Letters>> {
         let has_news = self.has_news.load(Ordering::Acquire);
         has_news.then(|| self.letters.lock())
@@ -475,9 +484,9 @@ mod tests {
         }
         next_frame(&mailbox);
         assert!(mailbox.put(delivery(MAILBOX_BYTES_MAX / 4)));
-        assert!(!mailbox.is_overrun());
+        assert_eq!(mailbox.loss(), None);
         assert!(!mailbox.put(delivery(MAILBOX_BYTES_MAX / 4)));
-        assert!(mailbox.is_overrun());
+        assert_eq!(mailbox.loss(), Some(Loss::Overrun));
         assert!(mailbox.take(Protocol::Resp2).is_none());
         assert!(!mailbox.put(delivery(1)), "it has missed something");
     }

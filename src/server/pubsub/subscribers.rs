@@ -7,12 +7,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
+use netdb_runtime::{Listener, Subscribed};
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
-use super::mailbox::{Delivery, Mailbox, Publication, SHARD_MARK};
+use super::mailbox::{Delivery, Loss, Mailbox, Publication, SHARD_MARK};
 use crate::connection::client_memory::{ClientMemory, SessionMemory};
 use crate::glob;
 
@@ -32,7 +34,7 @@ impl SubscriptionKind {
 }
 
 /// The subscribers of one channel or pattern, by client id.
-type Group = BTreeMap<u64, Arc<Mailbox>>;
+type Group = BTreeMap<u64, (Arc<Mailbox>, Subscribed)>;
 
 /// All subscriptions of all clients of this server.
 #[derive(Debug)]
@@ -54,7 +56,7 @@ struct SubscriberTable {
     /// The groups of each [`SubscriptionKind`], by name.
     groups: [HashMap<Bytes, Group>; 3],
     /// The mailbox of every client that has needed one.
-    mailboxes: Group,
+    mailboxes: BTreeMap<u64, Arc<Mailbox>>,
 }
 
 impl SubscriberTable {
@@ -124,7 +126,7 @@ impl Subscribers {
     ) {
         let mut table = self.table.write();
         let group = table.groups[kind as usize].entry(name).or_default();
-        group.insert(client, mailbox);
+        group.insert(client, (mailbox, Subscribed::now()));
     }
 
     /// Unsubscribes a client from a channel or pattern.
@@ -139,35 +141,6 @@ impl Subscribers {
         }
     }
 
-    /// Delivers a message, and returns to how many subscriptions. A client with several matching
-    /// subscriptions gets the message once for each.
-    pub(crate) fn deliver(&self, channel: &Bytes, payload: &Bytes) -> usize {
-        let table = self.table.read();
-        let mut groups = table.groups_for(channel).peekable();
-        // Any group that is found has a subscriber: empty groups are removed.
-        if groups.peek().is_none() {
-            return 0;
-        }
-        let message = Publication::new(channel, payload, &self.client_memory);
-        if message.is_long() {
-            let mut longest = self.longest.lock();
-            if message.bytes() >= bytes_of(&longest) {
-                *longest = Arc::downgrade(&message);
-            }
-        }
-        let mut delivered = 0;
-        for (pattern, group) in groups {
-            for mailbox in group.values() {
-                let delivery = Delivery::of(&message, pattern.cloned(), &self.client_memory);
-                delivered += usize::from(mailbox.put(delivery));
-            }
-        }
-        drop(message);
-        drop(table);
-        self.relieve();
-        delivered
-    }
-
     /// Delivers to each subscriber of a channel the short messages that `payloads` has for that client.
     pub(crate) fn deliver_each(&self, channel: &Bytes, payloads: impl Fn(u64) -> Vec<Bytes>) {
         let groups = Vec::from_iter(
@@ -175,7 +148,7 @@ impl Subscribers {
                 .map(|(pattern, group)| (pattern.cloned(), group.clone())),
         );
         for (pattern, group) in groups {
-            for (client, mailbox) in group {
+            for (client, (mailbox, _)) in group {
                 for payload in payloads(client) {
                     let message = Publication::new(channel, &payload, &self.client_memory);
                     mailbox.put(Delivery::of(&message, pattern.clone(), &self.client_memory));
@@ -235,7 +208,7 @@ impl Subscribers {
             if !self.is_overfull() {
                 return;
             }
-            mailbox.overrun();
+            mailbox.close(Loss::Overrun);
         }
     }
 
@@ -246,7 +219,7 @@ impl Subscribers {
         table.of(kind).keys().filter(is_asked).cloned().collect()
     }
 
-    /// To how many subscriptions a message would be [delivered](Self::deliver) now.
+    /// To how many subscriptions a message would be [delivered](Listener::deliver) now.
     pub(crate) fn receivers(&self, channel: &Bytes) -> usize {
         let table = self.table.read();
         table
@@ -291,6 +264,46 @@ impl Subscribers {
     }
 }
 
+impl Listener for Subscribers {
+    /// A client with several matching subscriptions gets the message once for each.
+    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize {
+        let table = self.table.read();
+        let mut groups = table.groups_for(channel).peekable();
+        // Any group that is found has a subscriber: empty groups are removed.
+        if groups.peek().is_none() {
+            return 0;
+        }
+        let message = Publication::new(channel, payload, &self.client_memory);
+        if message.is_long() {
+            let mut longest = self.longest.lock();
+            if message.bytes() >= bytes_of(&longest) {
+                *longest = Arc::downgrade(&message);
+            }
+        }
+        let mut delivered = 0;
+        for (pattern, group) in groups {
+            for (mailbox, _) in group.values().filter(|(_, since)| since.precedes(age)) {
+                let delivery = Delivery::of(&message, pattern.cloned(), &self.client_memory);
+                delivered += usize::from(mailbox.put(delivery));
+            }
+        }
+        drop(message);
+        drop(table);
+        self.relieve();
+        delivered
+    }
+
+    /// A client of Redis misses messages only while it is disconnected, so only that tells it of a gap.
+    fn note_gap(&self, age: Duration) {
+        let table = self.table.read();
+        for (mailbox, since) in table.all().flat_map(|(_, _, group)| group.values()) {
+            if since.precedes(age) {
+                mailbox.close(Loss::Gap);
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -310,11 +323,31 @@ mod tests {
             );
         }
         for _ in 0..500 {
-            assert_eq!(all.deliver(&channel, &payload), 100);
+            assert_eq!(all.deliver(&channel, &payload, Duration::ZERO), 100);
             mailboxes[1..]
                 .iter()
                 .for_each(|mailbox| drop(mailbox.take_all()));
         }
         assert_eq!(mailboxes[0].take_all().len(), 500);
+    }
+
+    #[test]
+    fn a_late_message_and_a_gap_concern_only_earlier_subscriptions() {
+        let all = Subscribers::new(Arc::new(ClientMemory::new(1_000_000)));
+        let (channel, mailbox) = (Bytes::from("c"), Arc::<Mailbox>::default());
+        all.add(
+            SubscriptionKind::Channel,
+            channel.clone(),
+            1,
+            mailbox.clone(),
+        );
+        let (before, after) = (Duration::from_secs(3_600), Duration::from_millis(1));
+        std::thread::sleep(2 * after);
+        let delivered = [before, after].map(|age| all.deliver(&channel, &channel, age));
+        assert_eq!(delivered, [0, 1]);
+        all.note_gap(before);
+        assert_eq!(mailbox.loss(), None);
+        all.note_gap(after);
+        assert_eq!(mailbox.loss(), Some(Loss::Gap));
     }
 }

@@ -146,6 +146,10 @@ fn cost(name: &Bytes) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use netdb_runtime::Listener;
+
     use super::*;
     use crate::connection::client_memory::ClientMemory;
 
@@ -171,10 +175,10 @@ mod tests {
             (one.count(), all.count(SubscriptionKind::Channel, b"a")),
             (2, 2)
         );
-        assert_eq!(all.deliver(&"a".into(), &"x".into()), 4);
+        assert_eq!(all.deliver(&"a".into(), &"x".into(), Duration::ZERO), 4);
         one.remove(SubscriptionKind::Channel, &"a".into());
         one.remove(SubscriptionKind::Channel, &"a".into());
-        assert_eq!(all.deliver(&"a".into(), &"x".into()), 3);
+        assert_eq!(all.deliver(&"a".into(), &"x".into(), Duration::ZERO), 3);
         drop(two);
         assert_eq!(
             (
@@ -251,22 +255,24 @@ mod tests {
         // 25 of them fit, one more is too much.
         let payload = Bytes::from(vec![b'x'; MAX / 4 / 25 - 20_000]);
         // The first client has the most messages, the last next to nothing.
-        all.deliver(&channels[5], &"x".into());
+        all.deliver(&channels[5], &"x".into(), Duration::ZERO);
         for _ in 0..5 {
             for channel in &channels[1..5] {
-                all.deliver(channel, &payload);
+                all.deliver(channel, &payload, Duration::ZERO);
             }
         }
         for _ in 0..6 {
-            assert_eq!(all.deliver(&channels[0], &payload), 1);
+            assert_eq!(all.deliver(&channels[0], &payload, Duration::ZERO), 1);
         }
-        let overrun = clients.iter().map(|c| c.mailbox().unwrap().is_overrun());
+        let overrun = clients
+            .iter()
+            .map(|c| c.mailbox().unwrap().loss().is_some());
         assert_eq!(
             overrun.collect::<Vec<_>>(),
             [true, false, false, false, false, false]
         );
         assert!(client_memory.bytes() < MAX / 4);
-        assert_eq!(all.deliver(&channels[1], &payload), 1);
+        assert_eq!(all.deliver(&channels[1], &payload, Duration::ZERO), 1);
         drop(clients);
         assert_eq!(client_memory.bytes(), 0);
     }

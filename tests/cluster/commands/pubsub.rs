@@ -83,8 +83,8 @@ impl Listener {
         assert_eq!(self.next(SOON).expect("a message"), frame);
     }
 
-    /// Publishes again and again until a message arrives: before the links are up, messages reach
-    /// no other node and are not kept.
+    /// Publishes again and again until a message arrives: a node keeps no message for a member that it
+    /// does not know yet.
     #[track_caller]
     fn await_link(&mut self, publish: impl Fn()) {
         eventually("what is published arrives", LATER, || {
@@ -201,16 +201,54 @@ fn a_node_that_wakes_reaches_the_subscribers_of_all_nodes() {
     publisher.say(&["PUBLISH", "news", "awake"]).unwrap();
     counter.say(&["PUBSUB", "NUMSUB", "news"]).unwrap();
     lister.say(&["CLIENT", "LIST", "TYPE", "pubsub"]).unwrap();
-    let woken = Instant::now();
     paused.signal("CONT");
-    // A message waits only a second for the links, which a starved machine may need longer to open.
-    if publisher.next(SOON).unwrap() == ["2"] || woken.elapsed() < Duration::from_secs(1) {
-        for listener in &mut listeners {
-            listener.expect(&["message", "news", "awake"]);
-        }
+    for listener in &mut listeners {
+        listener.expect(&["message", "news", "awake"]);
     }
+    publisher.expect(&["2"]);
     counter.expect(&["news", "2"]);
     assert_eq!(lister.next(SOON).unwrap()[0].lines().count(), 2);
+}
+
+#[test]
+fn the_subscribers_of_a_paused_node_get_what_was_published_meanwhile() {
+    let cluster = Cluster::start(3);
+    let (steady, paused) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let mut listener = Listener::new(paused, &["SUBSCRIBE", "news"]);
+    listener.await_link(|| drop(publish(steady, "news", "are you there?")));
+    let numbers = Vec::from_iter((0..30).map(|number| number.to_string()));
+    for (at, number) in numbers.iter().enumerate() {
+        match at {
+            10 => pause_last_node(&cluster),
+            20 => paused.signal("CONT"),
+            _ => {}
+        }
+        publish(steady, "news", number);
+    }
+    for number in &numbers {
+        listener.expect(&["message", "news", number]);
+    }
+}
+
+#[test]
+fn a_subscriber_is_disconnected_if_its_node_has_missed_more_than_is_kept() {
+    let cluster = Cluster::start(3);
+    let (steady, paused) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let mut listener = Listener::new(paused, &["SUBSCRIBE", "news"]);
+    let mut bystander = Listener::new(&cluster.nodes[1], &["SUBSCRIBE", "news"]);
+    listener.await_link(|| drop(publish(steady, "news", "are you there?")));
+    bystander.forget();
+    pause_last_node(&cluster);
+    publish(steady, "news", "dropped");
+    let megabyte = "x".repeat(1024 * 1024);
+    (0..33).for_each(|_| drop(publish(steady, "other", &megabyte)));
+    paused.signal("CONT");
+    let last = listener.next(SOON).unwrap();
+    assert!(last[0].contains("has missed messages"), "{last:?}");
+    assert_eq!(listener.next(SOON), None);
+    publish(steady, "news", "later");
+    bystander.expect(&["message", "news", "dropped"]);
+    bystander.expect(&["message", "news", "later"]);
 }
 
 /// Several clients ask without a break, so that the stall meets a question whose answers are lost with the links.

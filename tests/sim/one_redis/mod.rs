@@ -323,23 +323,42 @@ fn of_two_members_that_share_no_keys_the_survivor_does_not_wait() {
     play("unshared-pair", profile, story).expect("it holds");
 }
 
-/// A woken node has a majority at once. It still waits for its other peer, but only for a moment.
+/// All nodes publish while one link is cut, and while one node is paused.
 #[test]
-fn a_woken_node_must_wait_for_all_its_links() {
-    const LINKED: &str = "a_woken_node_reaches_all_members";
-    let profiles = with(InjectedFault::ServeBeforeRelinking, quiet());
-    notices(LINKED, profiles, |world| {
-        let [_, node, peer] = world.warm_up()?;
-        let length = Duration::from_secs(3);
-        world.step(Fault::Pause { node, length });
-        world.pass(2_000)?;
-        world.crash(peer, Disk::Kept);
-        world.pass(1_001)?;
-        let key = Bytes::from([SYSTEM_KEY, b"users"].concat());
-        let (_, ms) = world.request(node, Request::Find { key }, ConsistencyLevel::Quorum)?;
-        assert!(ms < 1_300, "{ms} ms");
-        world.step(Fault::Start { node: peer });
-        world.demand(LINKED, ms > 900)
+fn a_message_must_be_sent_until_it_is_confirmed() {
+    const DELIVERED: &str = "each_message_arrives_once_and_in_order";
+    let profiles = with(InjectedFault::SendMessagesOnce, quiet());
+    notices(DELIVERED, profiles, |world| {
+        let nodes @ [_, second, third] = world.warm_up()?;
+        let (length, mut sent) = (Duration::from_secs(5), Vec::new());
+        for round in 0..150 {
+            match round {
+                10 => world.strike(second, Strike::CutFrom(third), length),
+                80 => world.step(Fault::Pause {
+                    node: third,
+                    length,
+                }),
+                _ => {}
+            }
+            let is_running = |node: &usize| *node != third || !(80..=130).contains(&round);
+            for node in nodes.into_iter().filter(is_running) {
+                let payload = Bytes::from(vec![node as u8, round]);
+                world.with_data(node, |data, now, effects| {
+                    data.announcer().publish(now, &payload, &payload, effects)
+                });
+                sent.push(payload);
+            }
+            world.pass(100)?;
+        }
+        world.pass(3_000)?;
+        let is_whole = nodes.into_iter().all(|node| {
+            let of_others = sent.iter().filter(|it| usize::from(it[0]) != node);
+            let here = world.delivered.iter().filter(|(at, _)| *at == node);
+            let mut lists = [of_others.collect(), Vec::from_iter(here.map(|(_, it)| it))];
+            (lists.iter_mut()).for_each(|list| list.sort_by_key(|payload| payload[0]));
+            lists[0] == lists[1]
+        });
+        world.demand(DELIVERED, is_whole)
     });
 }
 

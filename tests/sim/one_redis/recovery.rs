@@ -550,7 +550,7 @@ fn a_message_of_a_returning_node_delays_no_read_on_the_others() {
                     ..Consistency::default()
                 };
                 data.submit(now, Push.request(key.clone()), alone, || IGNORED, effects);
-                data.announcer().publish(&key, &key, effects);
+                data.announcer().publish(now, &key, &key, effects);
             });
             world.expect_service(second, Get, 500)?;
         }

@@ -199,6 +199,8 @@ pub struct World {
     pub decided: Dots,
     /// What scripts have published.
     pub published: Vec<Bytes>,
+    /// The messages of other nodes that each node has passed to its subscribers.
+    pub delivered: Vec<(usize, Bytes)>,
     /// The operations of each removal, one per key, by the first of them.
     pub removals: BTreeMap<usize, Range<usize>>,
     /// The dots that the context of each write included, by operation.
@@ -265,6 +267,7 @@ impl World {
             stream: StreamClients::default(),
             decided: Dots::new(),
             published: Vec::new(),
+            delivered: Vec::new(),
             removals: BTreeMap::new(),
             contexts: BTreeMap::new(),
             submitting: None,
@@ -815,8 +818,11 @@ impl World {
                     self.published
                         .extend(messages.into_iter().map(|(_, payload)| payload));
                 }
-                // The simulator has no subscribers.
-                Effect::Published { .. }
+                Effect::Transmit => self.with_data(index, |data, now, effects| {
+                    data.announcer().transmit(now, effects)
+                }),
+                Effect::Published { payload, .. } => self.delivered.push((index, payload)),
+                Effect::MessagesMissed(_)
                 | Effect::Survey { .. }
                 | Effect::Expired { .. }
                 | Effect::TakeIn

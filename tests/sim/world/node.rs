@@ -373,7 +373,7 @@ impl Process {
         let (reachable, mut effects) = (self.reachable(), Vec::new());
         if is_up && reachable.contains(&peer) {
             self.data.cluster().reach(now, reachable, &mut effects);
-            self.data.cluster().relinked(now, peer, &mut effects);
+            self.data.relinked(now, peer, &mut effects);
         }
         self.settle(now, effects)
     }

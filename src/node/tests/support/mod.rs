@@ -193,7 +193,10 @@ impl<X> TestCluster<X> {
                 }
                 Effect::Run { turn, .. } => self.turns.push(turn),
                 Effect::Queued | Effect::TakeIn | Effect::Decide | Effect::Publish(_) => {}
-                Effect::Published { .. } | Effect::Survey { .. } => {}
+                Effect::Transmit => self.call(at, |node, now, effects| {
+                    node.announcer().transmit(now, effects)
+                }),
+                Effect::Published { .. } | Effect::MessagesMissed(_) | Effect::Survey { .. } => {}
             }
         }
         if is_woken && self.decides {

@@ -146,7 +146,7 @@ impl InjectedFault {
         (Self::RefuseBesideBacklog, "N135", "R100"),
         (Self::AskFarWithoutLease, "N136", "R101"),
         (Self::LeaveSystemUnleased, "N137", "R102"),
-        (Self::ServeBeforeRelinking, "N138", "R103"),
+        (Self::SendMessagesOnce, "N138", "R103"),
         (Self::AwaitPrimaryInIsolation, "N139", "R104"),
         (Self::FetchWithoutReports, "N140", "R105"),
         (Self::LeadFromBehind, "N141", "R106"),

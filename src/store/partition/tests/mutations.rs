@@ -115,7 +115,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::RefuseBesideBacklog
         | InjectedFault::AskFarWithoutLease
         | InjectedFault::LeaveSystemUnleased
-        | InjectedFault::ServeBeforeRelinking
+        | InjectedFault::SendMessagesOnce
         | InjectedFault::AwaitPrimaryInIsolation
         | InjectedFault::RunAbandonedRequests
         | InjectedFault::BeginLifetimeAtRequest

@@ -1,0 +1,534 @@
+//! Reliable FIFO broadcast of published messages (PROTOCOL R103).
+//!
+//! A node numbers its messages, sends each to all reachable members at once, and keeps it in its
+//! [`Outbox`]. A receiver's [`Inboxes`] accept only the next number. From time to time, and on each
+//! new stream, the sender asks with a [`Probe`] how far a member has got, and sends the rest again
+//! (go-back-N). If the outbox has had to drop a message that a member lacks, the probe reports that gap.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use netdb_core::clock::{DotSet, NodeId};
+use netdb_core::machine::Instant;
+use netdb_core::placement::PartitionId;
+use serde::{Deserialize, Serialize};
+
+use crate::write_wait::Frontier;
+
+/// Most memory of the messages that members have not confirmed. Redis lets a subscriber fall behind
+/// by as much.
+const KEPT_BYTES_MAX: usize = 32 * 1024 * 1024;
+
+/// How long a message is kept for a member that is away. That outlasts pauses and short splits, and
+/// frees the memory soon after a member has died.
+const KEPT_FOR: Duration = Duration::from_secs(60);
+
+/// The time between two probes of a member with unconfirmed messages.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// About the memory of the dots that a message announces for one partition.
+const ANNOUNCED_BYTES: usize = 256;
+
+/// A message of the broadcast.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum BroadcastMessage {
+    /// What a client of the sender has published.
+    Published(Arc<NumberedMessage>),
+    /// Asks which of the sender's messages the receiver has.
+    Probe(Box<Probe>),
+    /// The answer to a probe.
+    Receipt(Receipt),
+}
+
+/// A published message with its place among those of its node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NumberedMessage {
+    /// The start of the sender. Each start numbers its messages from 0.
+    pub generation: u64,
+    /// The number.
+    pub number: u64,
+    /// How long before this transmission the message was published.
+    pub age: Duration,
+    /// The channel.
+    pub channel: Bytes,
+    /// The payload.
+    pub payload: Bytes,
+}
+
+/// Names the messages that a receiver should have. It follows them on the link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Probe {
+    generation: u64,
+    /// How often the sender has gone back for this receiver.
+    round: u64,
+    /// The sender can repeat the messages from this number on.
+    first: u64,
+    /// The number of the sender's next message.
+    next: u64,
+    /// The age of the message before `first`, if the sender has dropped it unconfirmed.
+    dropped_age: Option<Duration>,
+}
+
+/// Tells how far the receiver of a [`Probe`] has got.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Receipt {
+    generation: u64,
+    round: u64,
+    /// The number of the next message that the receiver accepts.
+    expected: u64,
+    /// Whether the receiver lacks a message that was sent before the probe.
+    is_behind: bool,
+}
+
+/// Messages of a member that this node will never get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MessageGap {
+    /// The member.
+    pub sender: NodeId,
+    /// How long ago the last of the messages was published.
+    pub age: Duration,
+}
+
+/// What is due for one member.
+#[derive(Debug)]
+pub struct Transmission {
+    /// The member.
+    pub to: NodeId,
+    /// The writes that the repeated messages must not overtake.
+    pub preceding: BTreeMap<PartitionId, DotSet>,
+    /// The repeated messages, if there are any, and a probe.
+    pub messages: Vec<BroadcastMessage>,
+}
+
+/// The messages of this node that some member has not confirmed.
+#[derive(Debug)]
+pub struct Outbox {
+    generation: u64,
+    /// The messages up to `next`, without a gap.
+    kept: VecDeque<KeptMessage>,
+    kept_bytes: usize,
+    next: u64,
+    receivers: BTreeMap<NodeId, Receiver>,
+    probe_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct KeptMessage {
+    message: Arc<NumberedMessage>,
+    published: Instant,
+    preceding: Frontier,
+}
+
+impl KeptMessage {
+    fn bytes(&self) -> usize {
+        let texts = self.message.channel.len() + self.message.payload.len();
+        let fixed = size_of::<Self>() + size_of::<NumberedMessage>();
+        fixed + texts + self.preceding.len() * ANNOUNCED_BYTES
+    }
+}
+
+/// What the outbox knows of one member.
+#[derive(Debug, Default)]
+struct Receiver {
+    /// The member needs no message below this number.
+    confirmed: u64,
+    round: u64,
+    /// When the last message was published that the outbox dropped before the member confirmed it.
+    dropped: Option<Instant>,
+    needs_probe: bool,
+    needs_repetition: bool,
+}
+
+impl Outbox {
+    /// An empty outbox of the process with this generation.
+    pub fn new(generation: u64) -> Self {
+        Self {
+            generation,
+            kept: VecDeque::new(),
+            kept_bytes: 0,
+            next: 0,
+            receivers: BTreeMap::new(),
+            probe_at: None,
+        }
+    }
+
+    /// The number of the oldest message that is kept.
+    fn first(&self) -> u64 {
+        self.next - self.kept.len() as u64
+    }
+
+    /// The state of a member. A new member is owed only the messages from now on.
+    fn receiver(&mut self, id: NodeId) -> &mut Receiver {
+        self.receivers.entry(id).or_insert(Receiver {
+            confirmed: self.next,
+            ..Receiver::default()
+        })
+    }
+
+    /// Numbers a message, and keeps it for `members`. The caller sends it to those that it reaches.
+    pub fn add(
+        &mut self,
+        now: Instant,
+        members: impl IntoIterator<Item = NodeId>,
+        channel: &Bytes,
+        payload: &Bytes,
+        preceding: Frontier,
+    ) -> BroadcastMessage {
+        members.into_iter().for_each(|id| _ = self.receiver(id));
+        let message = Arc::new(NumberedMessage {
+            generation: self.generation,
+            number: self.next,
+            age: Duration::ZERO,
+            channel: channel.clone(),
+            payload: payload.clone(),
+        });
+        let kept = KeptMessage {
+            message: Arc::clone(&message),
+            published: now,
+            preceding,
+        };
+        self.kept_bytes += kept.bytes();
+        self.kept.push_back(kept);
+        self.next += 1;
+        self.probe_at.get_or_insert(now + PROBE_INTERVAL);
+        while self.kept_bytes > KEPT_BYTES_MAX {
+            self.drop_oldest();
+        }
+        BroadcastMessage::Published(message)
+    }
+
+    fn drop_oldest(&mut self) {
+        let Some(oldest) = self.kept.pop_front() else {
+            return;
+        };
+        self.kept_bytes -= oldest.bytes();
+        for receiver in self.receivers.values_mut() {
+            if receiver.confirmed <= oldest.message.number {
+                receiver.dropped = Some(oldest.published);
+            }
+        }
+    }
+
+    /// Notes that a stream to or from a member is new. Returns whether a [transmission](Self::take_due)
+    /// is due: the former stream may have lost messages, and a new process does not know the next number.
+    pub fn note_relinked(&mut self, id: NodeId) -> bool {
+        let has_published = self.next > 0;
+        self.receiver(id).needs_probe |= has_published;
+        has_published
+    }
+
+    /// Notes the answer to a probe. Returns whether a [transmission](Self::take_due) is due.
+    pub fn note_receipt(&mut self, from: NodeId, receipt: Receipt) -> bool {
+        let (first, next) = (self.first(), self.next);
+        let receiver = self.receivers.get_mut(&from);
+        let Some(receiver) = receiver.filter(|_| receipt.generation == self.generation) else {
+            return false;
+        };
+        receiver.confirmed = receipt.expected.clamp(receiver.confirmed, next);
+        receiver.dropped.take_if(|_| receiver.confirmed >= first);
+        // A probe of an earlier round left before the last repetition, which may still arrive.
+        receiver.needs_repetition |= receipt.is_behind && receipt.round == receiver.round;
+        receiver.needs_repetition
+    }
+
+    /// When to call [`handle_timeout`](Self::handle_timeout).
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        self.probe_at
+    }
+
+    /// Drops the messages that are confirmed or too old, and forgets the nodes that are no longer members.
+    /// Returns whether a [transmission](Self::take_due) is due.
+    pub fn handle_timeout(&mut self, now: Instant, is_member: impl Fn(&NodeId) -> bool) -> bool {
+        if self.probe_at.take_if(|due| *due <= now).is_none() {
+            return false;
+        }
+        self.receivers.retain(|id, _| is_member(id));
+        let needed = self.receivers.values().map(|of| of.confirmed).min();
+        while let Some(oldest) = self.kept.front()
+            && (needed.is_none_or(|needed| oldest.message.number < needed)
+                || now.since(oldest.published) > KEPT_FOR)
+        {
+            self.drop_oldest();
+        }
+        self.kept.shrink_to(2 * self.kept.len());
+        for receiver in self.receivers.values_mut() {
+            receiver.needs_probe |= receiver.confirmed < self.next;
+        }
+        let is_unconfirmed = needed.is_some_and(|needed| needed < self.next);
+        self.probe_at = is_unconfirmed.then_some(now + PROBE_INTERVAL);
+        is_unconfirmed
+    }
+
+    /// The repetitions and probes for the members that can be reached. The caller must have sent all
+    /// [added](Self::add) messages, and must send these before it adds another.
+    pub fn take_due(
+        &mut self,
+        now: Instant,
+        is_reachable: impl Fn(&NodeId) -> bool,
+    ) -> Vec<Transmission> {
+        let (first_kept, mut due) = (self.first(), Vec::new());
+        for (&to, receiver) in &mut self.receivers {
+            if !(receiver.needs_probe || receiver.needs_repetition) || !is_reachable(&to) {
+                continue;
+            }
+            let first = receiver.confirmed.max(first_kept);
+            let mut transmission = Transmission {
+                to,
+                preceding: BTreeMap::new(),
+                messages: Vec::new(),
+            };
+            let probe = |round, next| {
+                BroadcastMessage::Probe(Box::new(Probe {
+                    generation: self.generation,
+                    round,
+                    first,
+                    next,
+                    dropped_age: receiver.dropped.map(|published| now.since(published)),
+                }))
+            };
+            if receiver.needs_repetition {
+                // The outbox may have dropped more since the last probe, and the member must skip that first.
+                transmission.messages.push(probe(receiver.round, first));
+                receiver.round += 1;
+                for kept in self.kept.range((first - first_kept) as usize..) {
+                    transmission.repeat(kept, now);
+                }
+            }
+            transmission.messages.push(probe(receiver.round, self.next));
+            (receiver.needs_probe, receiver.needs_repetition) = (false, false);
+            due.push(transmission);
+        }
+        due
+    }
+}
+
+impl Transmission {
+    fn repeat(&mut self, kept: &KeptMessage, now: Instant) {
+        for (id, dots) in &kept.preceding {
+            self.preceding.entry(*id).or_default().join(dots);
+        }
+        let message = NumberedMessage {
+            age: now.since(kept.published),
+            ..NumberedMessage::clone(&kept.message)
+        };
+        (self.messages).push(BroadcastMessage::Published(Arc::new(message)));
+    }
+}
+
+/// How far this node has got in the messages of each other node.
+#[derive(Debug, Default)]
+pub struct Inboxes(BTreeMap<NodeId, Inbox>);
+
+#[derive(Debug, Default)]
+struct Inbox {
+    generation: u64,
+    expected: u64,
+}
+
+impl Inboxes {
+    /// The number that this node expects of a process. A node handles no message of a peer's former
+    /// stream after those of its new one, so another generation is a later one.
+    fn expected(&mut self, from: NodeId, generation: u64) -> &mut u64 {
+        let inbox = self.0.entry(from).or_default();
+        if std::mem::replace(&mut inbox.generation, generation) != generation {
+            inbox.expected = 0;
+        }
+        &mut inbox.expected
+    }
+
+    /// Returns whether a message is the next one of its sender, and so must be delivered.
+    pub fn accept(&mut self, from: NodeId, message: &NumberedMessage) -> bool {
+        let expected = self.expected(from, message.generation);
+        let is_next = message.number == *expected;
+        *expected = expected.saturating_add(u64::from(is_next));
+        is_next
+    }
+
+    /// Answers a probe, and skips the messages that the sender cannot repeat.
+    pub fn answer(&mut self, sender: NodeId, probe: &Probe) -> (Receipt, Option<MessageGap>) {
+        let expected = self.expected(sender, probe.generation);
+        let dropped_age = probe.dropped_age.filter(|_| *expected < probe.first);
+        *expected = probe.first.max(*expected);
+        let receipt = Receipt {
+            generation: probe.generation,
+            round: probe.round,
+            expected: *expected,
+            is_behind: *expected < probe.next,
+        };
+        (receipt, dropped_age.map(|age| MessageGap { sender, age }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::SmallRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    const SENDER: NodeId = NodeId(1);
+    const MEMBER: NodeId = NodeId(2);
+
+    /// An outbox and one member, with the messages that are on their way between the two.
+    struct Pair {
+        now: Instant,
+        outbox: Outbox,
+        inboxes: Inboxes,
+        under_way: VecDeque<BroadcastMessage>,
+        /// The number of each delivered message; none for a gap.
+        delivered: Vec<Option<u64>>,
+        repeated: usize,
+    }
+
+    impl Pair {
+        fn new() -> Self {
+            Self {
+                now: Instant::ZERO,
+                outbox: Outbox::new(7),
+                inboxes: Inboxes::default(),
+                under_way: VecDeque::new(),
+                delivered: Vec::new(),
+                repeated: 0,
+            }
+        }
+
+        fn publish(&mut self, payload: &Bytes) {
+            let message = (self.outbox).add(self.now, [MEMBER], &"c".into(), payload, Vec::new());
+            self.under_way.push_back(message);
+        }
+
+        fn transmit(&mut self) {
+            let due = self.outbox.take_due(self.now, |_| true);
+            let messages = due.into_iter().flat_map(|due| due.messages);
+            self.under_way.extend(messages.inspect(|message| {
+                self.repeated += usize::from(matches!(message, BroadcastMessage::Published(_)));
+            }));
+        }
+
+        fn pass(&mut self, time: Duration) {
+            self.now = self.now + time;
+            if self.outbox.handle_timeout(self.now, |_| true) {
+                self.transmit();
+            }
+        }
+
+        fn receive(&mut self, message: BroadcastMessage) {
+            match message {
+                BroadcastMessage::Published(message) => {
+                    let is_next = self.inboxes.accept(SENDER, &message);
+                    (self.delivered).extend(is_next.then_some(Some(message.number)));
+                }
+                BroadcastMessage::Probe(probe) => {
+                    let (receipt, gap) = self.inboxes.answer(SENDER, &probe);
+                    self.delivered.extend(gap.map(|_| None));
+                    self.under_way.push_back(BroadcastMessage::Receipt(receipt));
+                }
+                BroadcastMessage::Receipt(receipt) => {
+                    if self.outbox.note_receipt(MEMBER, receipt) {
+                        self.transmit();
+                    }
+                }
+            }
+        }
+
+        /// Delivers all messages, until the outbox is empty and needs no timer.
+        fn settle(&mut self) {
+            for _ in 0..3 {
+                while let Some(message) = self.under_way.pop_front() {
+                    self.receive(message);
+                }
+                self.pass(PROBE_INTERVAL);
+            }
+            assert_eq!(self.outbox.poll_timeout(), None);
+            assert_eq!((self.outbox.kept.len(), self.outbox.kept_bytes), (0, 0));
+        }
+
+        /// Publishes 200 messages on a network that loses, repeats and reorders.
+        fn after_faults(seed: u64, payload: &Bytes) -> Self {
+            let (mut pair, mut rng) = (Self::new(), SmallRng::seed_from_u64(seed));
+            while pair.outbox.next < 200 {
+                let at = rng.random_range(0..3.min(pair.under_way.len()).max(1));
+                match (rng.random_range(0..20), pair.under_way.get(at).cloned()) {
+                    (0..4, _) | (_, None) => pair.publish(payload),
+                    (4, _) => pair.pass(PROBE_INTERVAL),
+                    (5, _) => drop(pair.under_way.remove(at)),
+                    (6, Some(message)) => pair.under_way.push_back(message),
+                    (7, _) => pair.under_way.rotate_left(at),
+                    _ => (pair.under_way.pop_front().into_iter()).for_each(|it| pair.receive(it)),
+                }
+            }
+            pair.settle();
+            pair
+        }
+    }
+
+    #[test]
+    fn each_message_is_delivered_once_and_in_order() {
+        for seed in 0..300 {
+            let pair = Pair::after_faults(seed, &"short".into());
+            assert_eq!(pair.delivered, Vec::from_iter((0..200).map(Some)), "{seed}");
+        }
+    }
+
+    #[test]
+    fn a_gap_is_reported_exactly_where_messages_are_missing() {
+        let (payload, mut gaps) = (Bytes::from(vec![0; KEPT_BYTES_MAX / 8]), 0);
+        for seed in 0..300 {
+            let (mut expected, mut is_after_gap) = (0, false);
+            let delivered = Pair::after_faults(seed, &payload).delivered;
+            for number in delivered.into_iter().chain([Some(200)]) {
+                if let Some(number) = number {
+                    assert!(number >= expected, "{seed}");
+                    assert_eq!(number > expected, is_after_gap, "{seed}");
+                    expected = number + 1;
+                }
+                is_after_gap = number.is_none();
+                gaps += usize::from(is_after_gap);
+            }
+        }
+        assert!(gaps > 0);
+    }
+
+    #[test]
+    fn a_member_that_is_away_too_long_is_told_of_the_gap() {
+        let mut pair = Pair::new();
+        pair.publish(&"old".into());
+        pair.pass(KEPT_FOR);
+        pair.publish(&"new".into());
+        pair.pass(PROBE_INTERVAL);
+        pair.under_way.clear();
+        pair.settle();
+        assert_eq!(pair.delivered, [None, Some(1)]);
+    }
+
+    #[test]
+    fn probes_that_waited_on_a_slow_link_cause_one_repetition() {
+        let mut pair = Pair::new();
+        pair.publish(&"lost".into());
+        pair.under_way.clear();
+        (0..10).for_each(|_| pair.pass(PROBE_INTERVAL));
+        pair.settle();
+        assert_eq!((pair.repeated, pair.delivered), (1, vec![Some(0)]));
+    }
+
+    #[test]
+    fn a_restart_of_either_node_is_no_gap() {
+        let mut pair = Pair::new();
+        pair.publish(&"first".into());
+        pair.settle();
+        pair.inboxes = Inboxes::default();
+        assert!(pair.outbox.note_relinked(MEMBER));
+        pair.transmit();
+        pair.publish(&"to a new process".into());
+        pair.settle();
+        pair.outbox = Outbox::new(8);
+        pair.publish(&"of a new process".into());
+        pair.settle();
+        assert_eq!(
+            (pair.repeated, pair.delivered),
+            (0, [0, 1, 0].map(Some).to_vec())
+        );
+    }
+}
