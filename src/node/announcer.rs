@@ -109,7 +109,10 @@ impl Announcer {
         }
         let writes = self.take_unannounced();
         let members = view.members.union(&view.reachable).copied();
-        let message = (self.outbox.lock()).add(now.mono, members, channel, payload, writes.clone());
+        let mut outbox = self.outbox.lock();
+        let message = outbox.add(now.mono, members, channel, payload, writes.clone());
+        call.extend(outbox.hasten_probes(now.mono).then_some(Effect::TakeIn));
+        drop(outbox);
         for &to in &view.reachable {
             send(call, to, writes.clone(), [message.clone()]);
         }

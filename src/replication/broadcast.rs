@@ -28,6 +28,9 @@ const KEPT_FOR: Duration = Duration::from_secs(60);
 /// The time between two probes of a member with unconfirmed messages.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The members are probed at once after this many bytes of messages, so that a flood keeps little memory.
+const PROBE_BYTES: usize = 512 * 1024;
+
 /// About the memory of the dots that a message announces for one partition.
 const ANNOUNCED_BYTES: usize = 256;
 
@@ -112,6 +115,8 @@ pub struct Outbox {
     next: u64,
     receivers: BTreeMap<NodeId, Receiver>,
     probe_at: Option<Instant>,
+    /// The bytes that were added since the last probes.
+    unprobed_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -151,6 +156,7 @@ impl Outbox {
             next: 0,
             receivers: BTreeMap::new(),
             probe_at: None,
+            unprobed_bytes: 0,
         }
     }
 
@@ -190,6 +196,7 @@ impl Outbox {
             preceding,
         };
         self.kept_bytes += kept.bytes();
+        self.unprobed_bytes += kept.bytes();
         self.kept.push_back(kept);
         self.next += 1;
         self.probe_at.get_or_insert(now + PROBE_INTERVAL);
@@ -197,6 +204,15 @@ impl Outbox {
             self.drop_oldest();
         }
         BroadcastMessage::Published(message)
+    }
+
+    /// Moves the next probes to `now` if much was added since the last ones. Returns whether it has.
+    pub fn hasten_probes(&mut self, now: Instant) -> bool {
+        let is_due = self.unprobed_bytes >= PROBE_BYTES && self.probe_at > Some(now);
+        if is_due {
+            self.probe_at = Some(now);
+        }
+        is_due
     }
 
     fn drop_oldest(&mut self) {
@@ -244,6 +260,7 @@ impl Outbox {
         if self.probe_at.take_if(|due| *due <= now).is_none() {
             return false;
         }
+        self.unprobed_bytes = 0;
         self.receivers.retain(|id, _| is_member(id));
         let needed = self.receivers.values().map(|of| of.confirmed).min();
         while let Some(oldest) = self.kept.front()
@@ -252,7 +269,7 @@ impl Outbox {
         {
             self.drop_oldest();
         }
-        self.kept.shrink_to(2 * self.kept.len());
+        self.kept.shrink_to(4 * self.kept.len());
         for receiver in self.receivers.values_mut() {
             receiver.needs_probe |= receiver.confirmed < self.next;
         }
@@ -511,6 +528,20 @@ mod tests {
         (0..10).for_each(|_| pair.pass(PROBE_INTERVAL));
         pair.settle();
         assert_eq!((pair.repeated, pair.delivered), (1, vec![Some(0)]));
+    }
+
+    #[test]
+    fn a_flood_is_confirmed_without_a_wait_for_the_interval() {
+        let (mut pair, payload) = (Pair::new(), Bytes::from(vec![0; PROBE_BYTES / 4]));
+        for _ in 0..100 {
+            pair.publish(&payload);
+            pair.outbox.hasten_probes(pair.now);
+            pair.pass(Duration::ZERO);
+            while let Some(message) = pair.under_way.pop_front() {
+                pair.receive(message);
+            }
+            assert!(pair.outbox.kept_bytes < 3 * PROBE_BYTES);
+        }
     }
 
     #[test]

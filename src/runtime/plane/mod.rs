@@ -281,12 +281,10 @@ impl DataPlane {
     /// Publishes to every subscriber in the cluster. Returns how many subscribers this node has.
     pub(crate) fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
         let told = self.messages.tell(channel, payload, Duration::ZERO);
+        let (now, mut effects) = (self.clock.now(), Vec::new());
         let _sending = self.sending.lock();
-        self.act(|now, effects| {
-            self.node
-                .announcer()
-                .publish(now, channel, payload, effects)
-        });
+        (self.node.announcer()).publish(now, channel, payload, &mut effects);
+        self.execute(effects);
         told
     }
 
