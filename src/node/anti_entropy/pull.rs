@@ -70,7 +70,8 @@ impl AntiEntropy {
         if !self.copies.breaks(InjectedFault::FetchWithoutReports) {
             (shard.quorums.reports()).pass_on(call, from, &digest.clock, copy);
         }
-        let is_behind = (shard.sync).answer_digest(call, from, copy, digest, fingerprint);
+        let is_far = self.copies.current_view().is_far(from);
+        let is_behind = (shard.sync).answer_digest(call, from, copy, digest, fingerprint, is_far);
         tell_closing(call, from, copy);
         Some(is_behind)
     }

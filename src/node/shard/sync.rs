@@ -18,6 +18,11 @@ use netdb_store::{Applied, DeltaAnswer, FullChunk, FullSource, Partition, Restor
 use super::Partitions;
 use super::lost_writes::Losses;
 
+/// Most keys in a delta for a peer of the same region. Pushes and requests wait on the link while the peer applies
+/// the deltas before them, and short rows cost far more time than their bytes suggest. A far peer gets more,
+/// because each delta takes a long round trip.
+const NEAR_KEYS_MAX: usize = 256;
+
 /// Full syncs that one shard serves at the same time. Each holds a snapshot of one partition, so
 /// the engine must keep the old rows.
 const SOURCES_MAX: usize = 4;
@@ -236,6 +241,7 @@ impl ShardSync {
         partition: &mut Partition,
         digest: &Digest,
         fingerprint: u32,
+        is_far: bool,
     ) -> bool {
         let (id, asker) = (digest.partition, digest.asker);
         if !partition.rows().is_arriving()
@@ -251,7 +257,8 @@ impl ShardSync {
         self.losses.add(from, id, lost);
         partition.note_opening(from, asker);
         partition.note_digest(from, &digest.clock);
-        let message = match partition.history().delta(digest) {
+        let keys_max = if is_far { usize::MAX } else { NEAR_KEYS_MAX };
+        let message = match partition.history().delta_of_at_most(keys_max, digest) {
             DeltaAnswer::Nothing => PeerMessage::CaughtUp {
                 partition: id,
                 asker,
@@ -288,7 +295,8 @@ impl ShardSync {
         delta: Delta,
     ) -> Option<Pulled> {
         let (id, more, brought) = (delta.partition, delta.more, Brought::of(&delta.rows));
-        let is_short = brought.message_bytes < partition.rows().options().delta_bytes as u64 / 2;
+        let is_short = brought.message_bytes < partition.rows().options().delta_bytes as u64 / 2
+            && delta.covers.len() < NEAR_KEYS_MAX;
         let lost = partition.note_lost_in(&delta.covers);
         self.losses.add(from, id, lost);
         let applied = partition.apply_delta(delta, call.now().wall_ms);

@@ -188,8 +188,13 @@ impl Peers {
                                 if is_long && matches!(messages.last(), Some(PeerMessage::Group(_))) {
                                     self.plane.commits().long().expect(length);
                                 }
+                                let has_delta = messages.iter().any(|it| matches!(it, PeerMessage::Delta(_)));
                                 self.plane.receive(from, &mut messages, &mut effects);
                                 room = messages;
+                                // During a fetch the next delta is always there, so clients would get no turn.
+                                if has_delta {
+                                    tokio::task::yield_now().await;
+                                }
                             }
                             Frame::Ping(number) => pinged = number,
                             Frame::Refused(reason) => return Err(StreamError::Refused(reason)),

@@ -35,6 +35,11 @@ impl History<'_> {
     /// ordered by their smallest missing dot, and the peer's next digest serves as the cursor. Rows
     /// that would tell the peer nothing new are left out, their dots are not: see `frontier`.
     pub fn delta(&self, digest: &Digest) -> DeltaAnswer {
+        self.delta_of_at_most(usize::MAX, digest)
+    }
+
+    /// A [delta](Self::delta) that also ends after this many keys.
+    pub fn delta_of_at_most(&self, keys_max: usize, digest: &Digest) -> DeltaAnswer {
         if digest.partition != self.rows.id() {
             return DeltaAnswer::Nothing;
         }
@@ -68,6 +73,7 @@ impl History<'_> {
                     chunk.voids.insert(dot);
                 }
                 Some(key) if chunk.seen.contains(key) => {}
+                Some(_) if chunk.covers.len() >= keys_max => chunk.more = true,
                 Some(key) => self.take_group(key, digest, &mut chunk),
             }
             if chunk.more {
