@@ -4,7 +4,7 @@
 //! once with a peer that has just become reachable, and with a peer for which a push was dropped.
 //! Partitions that differ are *pulled*: the pull of a partition stays with one peer until that peer
 //! has nothing more. Only a few pulls run at once, which bounds the memory on both sides.
-//! The partitions for which clients wait are pulled first.
+//! The partitions for which clients wait are pulled first, and the peers get equal shares of the rest.
 //!
 //! A node compares itself with the peers in other regions in turn. It does so less often while the
 //! comparisons find many differences, because under load those are only writes on their way. A
@@ -269,38 +269,60 @@ impl Synchronizer {
         }
     }
 
-    /// Starts waiting pulls up to the limit. A partition is pulled from one peer at a time, so the
-    /// next peer is asked only for what the first did not have.
+    /// Whether a pull can start now. A partition is pulled from one peer at a time, so the next peer is
+    /// asked only for what the first did not have.
+    fn can_start(&self, pull: &Pull) -> bool {
+        let Pull {
+            partition, peer, ..
+        } = *pull;
+        let has_neighbour = || {
+            let mut others =
+                (self.queued).range((partition, NodeId(0))..=(partition, NodeId(u64::MAX)));
+            others.any(|(_, other)| !self.far.contains(other) && !self.late.contains(other))
+        };
+        !(self.active.contains_key(&partition)
+            || self.late.contains(&peer)
+            || self.far.contains(&peer) && has_neighbour())
+    }
+
+    /// The place of the next pull in a queue: an urgent pull, or else the first pull from a peer with the fewest
+    /// running ones. Leases and decisions wait for the few writes of one peer, and must not wait for the
+    /// backlog of another.
+    fn next_to_start(&self, queue: &VecDeque<Pull>) -> Option<usize> {
+        let mut best = None;
+        for (at, pull) in (queue.iter().enumerate()).filter(|(_, pull)| self.can_start(pull)) {
+            let running = self
+                .active
+                .values()
+                .filter(|of| of.peer == pull.peer)
+                .count();
+            if running == 0 || self.urgent.contains(&pull.partition) {
+                return Some(at);
+            }
+            if best.is_none_or(|(fewest, _)| running < fewest) {
+                best = Some((running, at));
+            }
+        }
+        best.map(|(_, at)| at)
+    }
+
+    /// Starts waiting pulls up to the limit.
     fn start_pulls(&mut self, now: Instant, is_far: bool) {
-        let queue = &mut self.queues[usize::from(is_far)];
         let running = self
             .active
             .values()
             .filter(|active| self.far.contains(&active.peer) == is_far);
         let most = self.params.pulls_max * if is_far { FAR_PULLS_FACTOR } else { 1 };
-        let (mut room, mut candidates) = (most.saturating_sub(running.count()), queue.len());
+        let (mut room, queue) = (most.saturating_sub(running.count()), usize::from(is_far));
         while room > 0
-            && candidates > 0
-            && let Some(pull) = queue.pop_front()
+            && let Some(at) = self.next_to_start(&self.queues[queue])
+            && let Some(pull) = self.queues[queue].remove(at)
         {
-            candidates -= 1;
-            self.urgent.remove(&pull.partition);
             let Pull {
                 partition, peer, ..
             } = pull;
-            let mut others = self
-                .queued
-                .range((partition, NodeId(0))..=(partition, NodeId(u64::MAX)));
-            let is_neighbour =
-                |(_, other): &(_, NodeId)| !self.far.contains(other) && !self.late.contains(other);
-            if self.active.contains_key(&partition)
-                || self.late.contains(&peer)
-                || is_far && self.far.contains(&peer) && others.any(is_neighbour)
-            {
-                queue.push_back(pull);
-                continue;
-            }
             room -= 1;
+            self.urgent.remove(&partition);
             self.queued.remove(&(partition, peer));
             let deadline = now + self.params.pull_timeout;
             self.active.insert(
@@ -487,5 +509,42 @@ mod tests {
             sync.handle(now, Input::Done { peer, partition });
         }
         assert_eq!(pulled, [0, 4, 2, 1, 3]);
+    }
+
+    /// The pulls from the second peer once waited until the whole backlog of the first had come.
+    #[test]
+    fn a_peer_with_a_backlog_shares_the_pulls_with_other_peers() {
+        let (backlog, other, now) = (NodeId(1), NodeId(2), Now::default());
+        let mut sync = Synchronizer::new(SyncParams::default(), SmallRng::seed_from_u64(0), now);
+        sync.handle(now, Input::Reachable([backlog, other].into()));
+        for (peer, partitions) in [(backlog, 0..100), (other, 50..60)] {
+            let partitions = partitions.map(PartitionId).collect();
+            sync.handle(
+                now,
+                Input::Differ {
+                    peer,
+                    partitions,
+                    mutual: false,
+                },
+            );
+        }
+        for partition in (0..8).map(PartitionId) {
+            sync.handle(
+                now,
+                Input::Done {
+                    peer: backlog,
+                    partition,
+                },
+            );
+        }
+        let running = sync.active.iter().map(|(id, of)| (id.0, of.peer));
+        let (from_backlog, from_other) = (
+            (8..12).map(|id| (id, backlog)),
+            (50..54).map(|id| (id, other)),
+        );
+        assert_eq!(
+            Vec::from_iter(running),
+            Vec::from_iter(from_backlog.chain(from_other))
+        );
     }
 }
