@@ -282,4 +282,6 @@ pub enum InjectedFault {
     CountOnlyIfComplete,
     /// N145: a primary hands over to a member whose backlog the other voters lack (R99).
     HandOverToBacklog,
+    /// N146: a copy is current only when it has all writes of a giver's latest snapshot (R108).
+    AwaitLatestSnapshot,
 }

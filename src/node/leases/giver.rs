@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use netdb_core::clock::{Dot, DotSet, NodeId};
+use netdb_core::clock::{DotSet, NodeId};
 use netdb_core::machine::Instant;
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Grant, SnapshotProgress, WriteWait};
@@ -69,6 +69,8 @@ struct Word {
     lacking_since: Instant,
     /// The writes of an earlier snapshot that have not come in [`UNPROMISED_SNAPSHOT_MAX`], and are still lacking.
     backlog: WriteWait,
+    /// The latest arrival of a request for which the copies are current once they have the backlog.
+    backlog_current_until: Option<Instant>,
     /// The latest arrival of a request for which the copies are current. `lacking_current_until`
     /// applies to the copies that lack writes of the snapshot.
     current_until: Option<Instant>,
@@ -86,23 +88,31 @@ impl Word {
         }
     }
 
-    /// Replaces the snapshot by one whose `lacking` writes are awaited from now on.
-    fn await_snapshot(&mut self, now: Instant, id: u64, lacking: WriteWait) {
+    /// Replaces the snapshot by one that was `asked` for then, and whose `lacking` writes are awaited from now on.
+    fn await_snapshot(&mut self, now: Instant, asked: Instant, id: u64, lacking: WriteWait) {
         if self.wait.lacking().is_empty() {
             (self.lacking_current_until, self.lacking_since) = (self.current_until, now);
         }
         let is_overdue = |(_, came)| now.since(came) >= UNPROMISED_SNAPSHOT_MAX;
         let was_overdue = self.snapshot.replace((id, now)).is_some_and(is_overdue);
         let abandoned = std::mem::replace(&mut self.wait, lacking);
-        if was_overdue {
+        if was_overdue && self.backlog.lacking().is_empty() {
             self.backlog = abandoned;
+            self.backlog_current_until = self.current_until.min(Some(asked));
         }
-        // A fetch brings the dots of an actor in their order, so the last dot of a run comes last.
-        self.backlog.prune(&|id, dots| {
-            let mut last_dots = dots.runs().map(|(actor, _, n)| Dot { actor, n });
-            (self.wait.lacking().get(&id)).is_some_and(|all| last_dots.any(|dot| all.contains(dot)))
-        });
+        // The answer to an earlier question may not name all writes of the backlog.
+        if Some(asked) >= self.backlog_current_until {
+            let lacking = self.wait.lacking();
+            (self.backlog)
+                .prune(&|id, dots| lacking.get(&id).is_some_and(|all| overlap(dots, all)));
+        }
     }
+}
+
+fn overlap(one: &DotSet, other: &DotSet) -> bool {
+    let mut both = one.clone();
+    both.join(other);
+    both.count() < one.count().saturating_add(other.count())
 }
 
 impl Giver {
@@ -252,13 +262,24 @@ impl Giver {
         // The clocks of a recovering giver may lack writes, and must not count after its recovery.
         if std::mem::replace(&mut word.is_recovering, grant.is_recovering) && !grant.is_recovering {
             (word.current_until, word.lacking_current_until) = (None, None);
+            word.backlog_current_until = None;
         }
         let until = Some(if grant.is_promise { end } else { start });
         if let Some((id, lacking)) = grant.snapshot.zip(lacking) {
-            word.await_snapshot(now, id, lacking);
+            word.await_snapshot(now, start, id, lacking);
             word.current_until = until.max(word.lacking_current_until);
         } else if grant.is_promise && grant.snapshot == word.snapshot.map(|(id, _)| id) {
             word.current_until = word.current_until.max(until);
+        }
+    }
+
+    /// Lets an abandoned snapshot count as soon as its writes have come (R108). A giver that keeps getting
+    /// writes may be ahead for minutes, and then the copies never reach its latest snapshot.
+    pub(super) fn count_reached_backlog(&mut self) {
+        let word = &mut self.word;
+        if word.backlog.lacking().is_empty() {
+            let until = word.backlog_current_until.take();
+            word.lacking_current_until = word.lacking_current_until.max(until);
         }
     }
 
@@ -332,7 +353,7 @@ fn are_of_one_process(epoch: u64, other: u64) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use netdb_core::clock::ActorId;
+    use netdb_core::clock::{ActorId, Dot};
     use netdb_replication::{LATE_AFTER, OwnerSets};
 
     use super::*;
@@ -354,28 +375,54 @@ mod tests {
         assert_eq!((0..renewals).map(|_| answer_after(1)).last(), Some(false));
     }
 
+    fn at(ms: u64) -> Instant {
+        Instant::ZERO + Duration::from_millis(ms)
+    }
+
+    /// Takes a snapshot without a promise at `ms`, of which the copy lacks these writes.
+    fn take_snapshot(giver: &mut Giver, asked: u64, ms: u64, lacked: &[u64], is_recovering: bool) {
+        let actor = ActorId {
+            node: NodeId(1),
+            incarnation: 1,
+        };
+        let grant = Grant {
+            snapshot: Some(asked),
+            copies: None,
+            former_owners: OwnerSets::new(),
+            is_promise: false,
+            is_recovering,
+            excused: Default::default(),
+        };
+        let dots = lacked.iter().map(|&n| Dot { actor, n }).collect();
+        let lacking = WriteWait::new(at(ms), [(PartitionId(0), dots)]);
+        giver.take(at(ms), at(asked), &grant, Some(lacking));
+        giver.count_reached_backlog();
+    }
+
+    #[test]
+    fn an_abandoned_snapshot_counts_only_when_all_its_writes_are_known_to_be_here() {
+        let mut giver = Giver::default();
+        let mut current_after = |asked, ms, lacked: &[u64], is_recovering| {
+            take_snapshot(&mut giver, asked, ms, lacked, is_recovering);
+            giver.current_until(PartitionId(0))
+        };
+        assert_eq!(current_after(10, 10, &[2, 3, 4], false), None);
+        assert_eq!(current_after(500, 500, &[3, 5], false), None, "a gap");
+        assert_eq!(current_after(5, 510, &[1], false), None, "a late answer");
+        assert_eq!(current_after(1_000, 1_000, &[3, 6], false), None);
+        assert_eq!(current_after(1_100, 1_100, &[6], false), Some(at(10)));
+        current_after(1_200, 1_200, &[6], true);
+        current_after(1_700, 1_700, &[6, 7], true);
+        assert_eq!(current_after(1_800, 1_800, &[8], false), None, "recovered");
+    }
+
     /// Each request of a node that was fetching a backlog once waited up to 400 ms for the next snapshot.
     #[test]
     fn a_snapshot_without_a_promise_is_replaced_at_once_only_beside_a_backlog() {
         use SnapshotProgress::{Abandoned, Fetching};
-        let at = |ms| Instant::ZERO + Duration::from_millis(ms);
-        let (node, mut giver) = (NodeId(1), Giver::default());
-        let actor = ActorId {
-            node,
-            incarnation: 1,
-        };
+        let mut giver = Giver::default();
         let mut progress_after = |ms, lacked: &[u64]| {
-            let grant = Grant {
-                snapshot: Some(ms),
-                copies: None,
-                former_owners: OwnerSets::new(),
-                is_promise: false,
-                is_recovering: false,
-                excused: Default::default(),
-            };
-            let dots = lacked.iter().map(|&n| Dot { actor, n }).collect();
-            let lacking = WriteWait::new(at(ms), [(PartitionId(0), dots)]);
-            giver.take(at(ms), at(ms), &grant, Some(lacking));
+            take_snapshot(&mut giver, ms, ms, lacked, false);
             giver.ask(at(ms + 10), LATE_AFTER).1
         };
         assert_eq!(progress_after(0, &[1, 2]), Fetching);
@@ -387,10 +434,7 @@ mod tests {
 
     #[test]
     fn a_confirmed_withdrawal_holds_in_whatever_order_the_answers_come() {
-        let (at, first) = (
-            |ms| Instant::ZERO + Duration::from_millis(ms),
-            7 << EPOCH_BITS,
-        );
+        let first = 7 << EPOCH_BITS;
         let mut giver = Giver::default();
         assert!(!giver.hear(at(10), at(1), first, LEASE));
         assert!(giver.hear(at(11), at(2), first + 1, LEASE));

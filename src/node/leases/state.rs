@@ -430,6 +430,9 @@ impl LeaseState {
         grant.is_promise &= self.retired_at.is_none();
         let counts_late = self.options.breaks(InjectedFault::CountFromReceipt);
         giver.take(now, if counts_late { now } else { sent }, &grant, lacking);
+        if !self.options.breaks(InjectedFault::AwaitLatestSnapshot) {
+            giver.count_reached_backlog();
+        }
         self.ask_if_awaited(call, Some(from));
         self.settle_former_owners();
     }

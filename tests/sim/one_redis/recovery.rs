@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{ActorId, NodeId, VersionVector};
-use netdb_core::placement::PartitionId;
+use netdb_core::placement::{PartitionId, SYSTEM_KEY};
 use netdb_node::Tuning;
-use netdb_node::replication::{Consistency, ConsistencyLevel, GroupMessage, PeerMessage, Request};
+use netdb_node::replication::{
+    Consistency, ConsistencyLevel, GroupMessage, PeerMessage, Reply, Request,
+};
 use netdb_store::InjectedFault;
 
 use super::forwarding::writes_stay_on;
@@ -393,6 +395,17 @@ impl World {
         Ok(())
     }
 
+    /// Pushes an item on the copy of a node, at `write=one`.
+    fn push_alone(&mut self, node: usize, key: &Bytes) {
+        let alone = Consistency {
+            write: ConsistencyLevel::One,
+            ..Consistency::default()
+        };
+        self.with_data(node, |data, now, effects| {
+            data.submit(now, Push.request(key.clone()), alone, || IGNORED, effects);
+        });
+    }
+
     /// Pushes an item through a node, and ignores the reply.
     fn push_unawaited(&mut self, node: usize, key: &Bytes) {
         let request = Push.request(key.clone());
@@ -534,6 +547,40 @@ fn a_decision_must_wait_for_a_primary_that_is_far_behind_and_stays() {
     });
 }
 
+/// Another node keeps writing faster than the node fetches. No read of the system partition can leave its node,
+/// just as no decision can leave a primary whose followers are behind too.
+#[test]
+fn a_copy_that_never_catches_up_must_still_become_current() {
+    let profiles = with(
+        InjectedFault::AwaitLatestSnapshot,
+        with_slow_fetches(quiet()),
+    );
+    notices(PROMPT, profiles, |world| {
+        let [writer, _, node] = world.warm_up()?;
+        let key = |number: u32| Bytes::from([SYSTEM_KEY, number.to_string().as_bytes()].concat());
+        let write = |world: &mut World, number| {
+            world.send_request(writer, Set(2).request(key(number)), ConsistencyLevel::One);
+        };
+        world.net.leak = rows_are_lost(node);
+        world.push_unawaited(writer, &world.neighbour_key());
+        (0..10).for_each(|number| write(world, number));
+        world.pass(700)?;
+        world.net.leak = Some(Leak(Some(node), |message| {
+            matches!(message.parts(), [PeerMessage::Push { .. }, ..])
+        }));
+        let read = world.send_request(node, Request::Get { key: key(0) }, ConsistencyLevel::Quorum);
+        for number in 100..210 {
+            write(world, number);
+            world.pass(100)?;
+        }
+        world.net.leak = None;
+        world.demand(
+            PROMPT,
+            matches!(world.replies[read], Some(Reply::Value(Some(_)))),
+        )
+    });
+}
+
 /// No copy has both the backlog of the returning node and the writes of the majority, so a read that had to
 /// find both once got an error.
 #[test]
@@ -544,12 +591,8 @@ fn a_message_of_a_returning_node_delays_no_read_on_the_others() {
         world.write_in_isolation(&[node, second], &key)?;
         for _ in 0..20 {
             world.pass(200)?;
+            world.push_alone(node, &key);
             world.with_data(node, |data, now, effects| {
-                let alone = Consistency {
-                    write: ConsistencyLevel::One,
-                    ..Consistency::default()
-                };
-                data.submit(now, Push.request(key.clone()), alone, || IGNORED, effects);
                 data.announcer().publish(now, &key, &key, effects);
             });
             world.expect_service(second, Get, 500)?;
