@@ -44,8 +44,7 @@ pub enum Effect {
     /// Force what was committed to disk soon: a client or peer waits for it
     /// (`Copies::begin_fsync`).
     FsyncNow,
-    /// A large copy or range is to be installed or removed, or a copy is to be
-    /// asked again: call `handle_timeout` soon.
+    /// Work has become due, such as the removal of a large range: call `handle_timeout` soon.
     TakeIn,
     /// The request has not taken effect yet: it waits for the Raft group, a lease, or earlier
     /// writes.
