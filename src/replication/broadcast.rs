@@ -132,6 +132,17 @@ impl KeptMessage {
         let fixed = size_of::<Self>() + size_of::<NumberedMessage>();
         fixed + texts + self.preceding.len() * ANNOUNCED_BYTES
     }
+
+    fn repeat(&self, now: Instant, into: &mut Transmission) {
+        for (id, dots) in &self.preceding {
+            into.preceding.entry(*id).or_default().join(dots);
+        }
+        let message = NumberedMessage {
+            age: now.since(self.published),
+            ..NumberedMessage::clone(&self.message)
+        };
+        (into.messages).push(BroadcastMessage::Published(Arc::new(message)));
+    }
 }
 
 /// What the outbox knows of one member.
@@ -310,7 +321,7 @@ impl Outbox {
                 transmission.messages.push(probe(receiver.round, first));
                 receiver.round += 1;
                 for kept in self.kept.range((first - first_kept) as usize..) {
-                    transmission.repeat(kept, now);
+                    kept.repeat(now, &mut transmission);
                 }
             }
             transmission.messages.push(probe(receiver.round, self.next));
@@ -318,19 +329,6 @@ impl Outbox {
             due.push(transmission);
         }
         due
-    }
-}
-
-impl Transmission {
-    fn repeat(&mut self, kept: &KeptMessage, now: Instant) {
-        for (id, dots) in &kept.preceding {
-            self.preceding.entry(*id).or_default().join(dots);
-        }
-        let message = NumberedMessage {
-            age: now.since(kept.published),
-            ..NumberedMessage::clone(&kept.message)
-        };
-        (self.messages).push(BroadcastMessage::Published(Arc::new(message)));
     }
 }
 
