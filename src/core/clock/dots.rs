@@ -76,6 +76,15 @@ impl DotSet {
             .is_some_and(|runs| runs.contains(dot.n))
     }
 
+    /// Whether some dot is in both sets.
+    pub fn intersects(&self, other: &Self) -> bool {
+        let mut theirs = other.runs().peekable();
+        self.runs().any(|(actor, first, last)| {
+            while (theirs.next_if(|&(of, _, end)| (of, end) < (actor, first))).is_some() {}
+            (theirs.peek()).is_some_and(|&(of, start, _)| of == actor && start <= last)
+        })
+    }
+
     /// The actors, each with its counters; no set of counters is empty.
     pub fn actors(&self) -> impl ExactSizeIterator<Item = (ActorId, &RunSet)> {
         self.0.iter().map(|(&actor, runs)| (actor, runs))

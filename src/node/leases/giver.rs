@@ -104,15 +104,9 @@ impl Word {
         if Some(asked) >= self.backlog_current_until {
             let lacking = self.wait.lacking();
             (self.backlog)
-                .prune(&|id, dots| lacking.get(&id).is_some_and(|all| overlap(dots, all)));
+                .prune(&|id, dots| lacking.get(&id).is_some_and(|all| all.intersects(dots)));
         }
     }
-}
-
-fn overlap(one: &DotSet, other: &DotSet) -> bool {
-    let mut both = one.clone();
-    both.join(other);
-    both.count() < one.count().saturating_add(other.count())
 }
 
 impl Giver {

@@ -9,6 +9,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(512))]
 
     #[test]
+    fn sets_intersect_if_they_share_a_dot(one in any_dots(), other in any_dots(), few in 0..6usize) {
+        let other = &other[..few.min(other.len())];
+        let is_shared = !model(&one).is_disjoint(&model(other));
+        prop_assert_eq!(set(&one).intersects(&set(other)), is_shared);
+        prop_assert_eq!(set(other).intersects(&set(&one)), is_shared);
+    }
+
+    #[test]
     fn a_clock_is_the_set_of_its_dots(dots in any_dots(), probe in any_dot()) {
         let (clock, model) = (clock(&dots), model(&dots));
         prop_assert_eq!(dots_of(&clock), model.clone());
