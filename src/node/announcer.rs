@@ -79,13 +79,13 @@ impl Announcer {
             if marked & bit(at) == 0 {
                 continue;
             }
-            let (shard, none) = (shard.lock(), VersionVector::new());
+            let shard = shard.lock();
             for copy in shard.partitions().filter(|of| of.id() != SYSTEM) {
                 if self.hashes.lock().insert(copy.id(), copy.clock().hash())
                     != Some(copy.clock().hash())
                 {
-                    let backlog = shard.backlogs.get(&copy.id()).unwrap_or(&none);
-                    writes.push((copy.id(), copy.history().of_recent_writers().above(backlog)));
+                    let recent = copy.history().of_recent_writers();
+                    writes.push((copy.id(), shard.without_backlog(copy.id(), recent)));
                 }
             }
         }
@@ -134,8 +134,7 @@ impl Announcer {
         {
             // This node may have become isolated since it announced the writes.
             let writes = preceding.into_iter().filter_map(|(id, dots)| {
-                let shard = self.copies.shard_of(id).lock();
-                let dots = dots.above(shard.backlogs.get(&id).unwrap_or(&VersionVector::new()));
+                let dots = self.copies.shard_of(id).lock().without_backlog(id, dots);
                 (!dots.is_empty()).then_some((id, dots))
             });
             send(call, to, writes.collect(), messages);

@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use netdb_core::clock::VersionVector;
+use netdb_core::clock::{DotSet, VersionVector};
 use netdb_core::placement::PartitionId;
 use netdb_replication::{Referee, View, WritePolicy};
 use netdb_store::Partition;
@@ -94,6 +94,14 @@ impl Shard {
 
     pub(crate) fn partition(&self, id: PartitionId) -> Option<&Partition> {
         self.partitions.get(&id).map(Box::as_ref)
+    }
+
+    /// These writes of a partition, without those that its copy had at its last write in isolation.
+    pub(crate) fn without_backlog(&self, id: PartitionId, dots: DotSet) -> DotSet {
+        match self.backlogs.get(&id) {
+            Some(backlog) => dots.above(backlog),
+            None => dots,
+        }
     }
 
     pub(crate) fn partitions(&self) -> impl Iterator<Item = &Partition> {
