@@ -302,8 +302,7 @@ impl Pair {
                 Effect::Note(Note::FullSynced { .. }) => self.full_syncs += 1,
                 Effect::Note(Note::Synced { .. }) | Effect::Reply { .. } | Effect::FsyncNow => {}
                 Effect::Note(Note::FullSyncDeferred { .. })
-                | Effect::Published { .. }
-                | Effect::MessagesMissed(_)
+                | Effect::Deliver(_)
                 | Effect::Transmit
                 | Effect::Survey { .. }
                 | Effect::Expired { .. }

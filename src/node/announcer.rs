@@ -19,8 +19,8 @@ use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    BroadcastMessage, Call, Effect, Frontier, Inboxes, NumberedMessage, Ordered, Outbox,
-    PeerMessage, PrimaryMessage, Rank, Transmission,
+    BroadcastMessage, Call, Effect, Frontier, Inboxes, Ordered, Outbox, PeerMessage,
+    PrimaryMessage, Rank, ReadyMessage, Transmission,
 };
 use netdb_store::InjectedFault;
 
@@ -43,13 +43,14 @@ pub struct Announcer {
 
 impl Announcer {
     pub(crate) fn new(copies: Arc<Copies>, generation: u64) -> Self {
+        let inboxes = Ordered::new(Rank::Detail, Inboxes::new(copies.me()));
         Self {
             copies,
             unannounced: AtomicU64::new(0),
             hashes: Ordered::new(Rank::Detail, BTreeMap::new()),
             elsewhere: Ordered::new(Rank::Detail, BTreeMap::new()),
             outbox: Ordered::new(Rank::Detail, Outbox::new(generation)),
-            inboxes: Ordered::default(),
+            inboxes,
         }
     }
 
@@ -108,9 +109,10 @@ impl Announcer {
             return;
         }
         let writes = self.take_unannounced();
-        let members = view.members.union(&view.reachable).copied();
+        let mut causes = self.inboxes.lock().take_causes();
+        causes.retain(|_| !self.copies.breaks(InjectedFault::IgnoreCauses));
         let mut outbox = self.outbox.lock();
-        let message = outbox.add(now.mono, members, channel, payload, writes.clone());
+        let message = outbox.add(now.mono, channel, payload, causes, writes.clone());
         call.extend(outbox.hasten_probes(now.mono).then_some(Effect::TakeIn));
         drop(outbox);
         for &to in &view.reachable {
@@ -143,32 +145,46 @@ impl Announcer {
 
     /// Handles a peer's message of the broadcast.
     pub(crate) fn receive(&self, call: &mut Call<'_>, from: NodeId, message: BroadcastMessage) {
+        let now = call.now().mono;
         match message {
             BroadcastMessage::Published(message) => {
-                if self.inboxes.lock().accept(from, &message) {
-                    let NumberedMessage {
-                        channel,
-                        payload,
-                        age,
-                        ..
-                    } = Arc::unwrap_or_clone(message);
-                    call.push(Effect::Published {
-                        channel,
-                        payload,
-                        age,
-                    });
-                }
+                let is_waking = self.copies.leases().is_waking_at(now);
+                let message = Arc::unwrap_or_clone(message);
+                self.with_inboxes(call, |inboxes| {
+                    inboxes.accept(now, from, message, is_waking)
+                });
             }
             BroadcastMessage::Probe(probe) => {
-                let (receipt, gap) = self.inboxes.lock().answer(from, &probe);
+                let receipt = self.with_inboxes(call, |inboxes| inboxes.answer(now, from, &probe));
                 send(call, from, Vec::new(), [BroadcastMessage::Receipt(receipt)]);
-                call.extend(gap.map(Effect::MessagesMissed));
             }
             BroadcastMessage::Receipt(receipt) => {
                 let is_due = self.outbox.lock().note_receipt(from, receipt);
                 call.extend(is_due.then_some(Effect::Transmit));
             }
         }
+    }
+
+    /// Runs `work`, and has the messages delivered that it makes ready.
+    pub(crate) fn with_inboxes<T>(
+        &self,
+        call: &mut Call<'_>,
+        work: impl FnOnce(&mut Inboxes) -> T,
+    ) -> T {
+        let inboxes = &mut *self.inboxes.lock();
+        let (before, done) = (inboxes.ready_count(), work(inboxes));
+        match (inboxes.ready_count() - before, call.effects().last_mut()) {
+            (0, _) => {}
+            (count, Some(Effect::Deliver(earlier))) => *earlier += count,
+            (count, _) => call.push(Effect::Deliver(count)),
+        }
+        done
+    }
+
+    /// The next messages for the subscribers of this node. The caller must pass them on before any thread takes
+    /// more.
+    pub fn take_ready(&self, count: usize) -> Vec<ReadyMessage> {
+        self.inboxes.lock().take_ready(count)
     }
 
     /// Notes that a stream to or from a peer is new.
@@ -178,14 +194,20 @@ impl Announcer {
     }
 
     pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
-        let view = self.copies.view();
-        let is_member = |id: &NodeId| view.members.contains(id) || view.reachable.contains(id);
-        let is_due = (self.outbox.lock()).handle_timeout(call.now().mono, is_member);
+        let (view, now) = (self.copies.view(), call.now().mono);
+        self.with_inboxes(call, |inboxes| inboxes.release_due(now));
+        let mut outbox = self.outbox.lock();
+        outbox.set_members(&(&view.members | &view.reachable));
+        let is_due = outbox.handle_timeout(now, |id| view.reachable.contains(id));
         call.extend(is_due.then_some(Effect::Transmit));
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        self.outbox.lock().poll_timeout()
+        let held_until = self.inboxes.lock().poll_timeout();
+        held_until
+            .into_iter()
+            .chain(self.outbox.lock().poll_timeout())
+            .min()
     }
 }
 
@@ -214,6 +236,7 @@ mod tests {
 
     use std::time::Duration;
 
+    use netdb_replication::NumberedMessage;
     use netdb_store::engine::Memory;
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
@@ -233,25 +256,35 @@ mod tests {
         let node: Node = Node::open(&params(me), &engine, rng, now).unwrap();
         let (channel, payload) = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
         let mut effects = Vec::new();
+        node.announcer()
+            .publish(now, &channel, &payload, &mut effects);
+        assert!(effects.is_empty(), "nobody is within reach");
+
         node.cluster().reach(now, peers.into(), &mut Vec::new());
         node.announcer()
             .publish(now, &channel, &payload, &mut effects);
-        let Some(Effect::Send { message, .. }) = effects.first() else {
-            panic!("{effects:?}");
+        let numbered = |number| {
+            PeerMessage::Broadcast(BroadcastMessage::Published(Arc::new(NumberedMessage {
+                generation: 1,
+                number,
+                channel: channel.clone(),
+                payload: payload.clone(),
+                ..NumberedMessage::default()
+            })))
         };
-        let message = message.clone();
         let to = |to| Effect::Send {
             to,
-            message: message.clone(),
+            message: numbered(1),
         };
         assert_eq!(effects, peers.map(to));
 
         effects.clear();
-        node.receive_all(now, peers[0], [message.clone(), message], &mut effects);
+        node.receive_all(now, peers[0], [numbered(0), numbered(0)], &mut effects);
+        assert_eq!(effects, [Effect::Deliver(1)]);
         let age = Duration::ZERO;
         assert_eq!(
-            effects,
-            [Effect::Published {
+            node.announcer().take_ready(2),
+            [ReadyMessage::Published {
                 channel,
                 payload,
                 age

@@ -470,12 +470,7 @@ impl Node {
             PeerMessage::Used(hashes) => self.copies.changes().history().note_told(&hashes),
             PeerMessage::Survey(message) => call.push(Effect::Survey { from, message }),
             PeerMessage::Published { channel, payload } => {
-                let age = Duration::ZERO;
-                call.push(Effect::Published {
-                    channel,
-                    payload,
-                    age,
-                })
+                (self.announcer).with_inboxes(call, |of| of.accept_unnumbered(channel, payload))
             }
             PeerMessage::Broadcast(message) => self.announcer.receive(call, from, message),
 

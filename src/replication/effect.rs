@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::{Hlc, NodeId};
@@ -13,7 +12,6 @@ use netdb_core::placement::{PartitionId, Phase, RosterError};
 use netdb_store::exchange::Push;
 use netdb_store::{Applied, NoRoom, Refusal, StoreError};
 
-use crate::broadcast::MessageGap;
 use crate::group_status::GroupNote;
 use crate::message::{ForwardId, PeerMessage, SurveyMessage};
 use crate::reply::Reply;
@@ -63,17 +61,8 @@ pub enum Effect {
         /// The script or transaction, as the client's node has encoded it.
         program: Bytes,
     },
-    /// Tell the subscribers on this node what a client of another node has published.
-    Published {
-        /// The channel.
-        channel: Bytes,
-        /// The message.
-        payload: Bytes,
-        /// How long ago the message was published, at least. Later subscriptions do not get it.
-        age: Duration,
-    },
-    /// Tell the subscribers on this node that they may have missed messages.
-    MessagesMissed(MessageGap),
+    /// Pass this many messages of `Announcer::take_ready` to the subscribers on this node.
+    Deliver(usize),
     /// Call `Announcer::transmit`.
     Transmit,
     /// Pass a member's question to the server, or its answer to the survey that waits.

@@ -50,7 +50,9 @@ mod write_wait;
 mod wait_queue;
 mod waits;
 
-pub use broadcast::{BroadcastMessage, Inboxes, MessageGap, NumberedMessage, Outbox, Transmission};
+pub use broadcast::{
+    BroadcastMessage, Inboxes, NumberedMessage, Outbox, ReadyMessage, Transmission,
+};
 pub use change::{Change, Changed, Deadline, ExpiryCondition, Lifetime, OnlyIf, SetExpiry};
 pub use decision::{CLAIM_OVERDUE_AFTER, PrimaryMessage, TURN_MAX};
 pub use elements::{

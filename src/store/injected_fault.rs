@@ -284,4 +284,6 @@ pub enum InjectedFault {
     HandOverToBacklog,
     /// N146: a copy is current only when it has all writes of a giver's latest snapshot (R108).
     AwaitLatestSnapshot,
+    /// N147: a late message does not wait for the messages that were published before it (R109).
+    IgnoreCauses,
 }

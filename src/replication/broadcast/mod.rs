@@ -1,11 +1,13 @@
-//! Reliable FIFO broadcast of published messages (PROTOCOL R103).
+//! Reliable broadcast of published messages (PROTOCOL R103).
 //!
 //! A node numbers its messages, sends each to all reachable members at once, and keeps it in its
 //! [`Outbox`]. A receiver's [`Inboxes`] accept only the next number. From time to time, and on each
 //! new stream, the sender asks with a [`Probe`] how far a member has got, and sends the rest again
 //! (go-back-N). If the outbox has had to drop a message that a member lacks, the probe reports that gap.
 
-use std::collections::{BTreeMap, VecDeque};
+mod inboxes;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +18,8 @@ use netdb_core::placement::PartitionId;
 use serde::{Deserialize, Serialize};
 
 use crate::write_wait::Frontier;
+
+pub use inboxes::{Inboxes, ReadyMessage};
 
 /// Most memory of the messages that members have not confirmed. Redis lets a subscriber fall behind
 /// by as much.
@@ -48,23 +52,40 @@ pub enum BroadcastMessage {
 /// A published message with its place among those of its node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NumberedMessage {
-    /// The start of the sender. Each start numbers its messages from 0.
+    /// Identifies the sender's process. Each process numbers its messages from 0.
     pub generation: u64,
     /// The number.
     pub number: u64,
     /// How long before this transmission the message was published.
     pub age: Duration,
+    /// The messages of other nodes that the sender has received since its previous message.
+    pub causes: Vec<MessageCause>,
     /// The channel.
     pub channel: Bytes,
     /// The payload.
     pub payload: Bytes,
 }
 
+impl NumberedMessage {
+    /// About how much memory the message takes.
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + size_of_val(&self.causes[..]) + self.channel.len() + self.payload.len()
+    }
+}
+
+/// The first `count` messages of a process, which were published before the message that names them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessageCause {
+    sender: NodeId,
+    generation: u64,
+    count: u64,
+}
+
 /// Names the messages that a receiver should have. It follows them on the link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     generation: u64,
-    /// How often the sender has gone back for this receiver.
+    /// How often the sender has repeated its messages for this receiver.
     round: u64,
     /// The sender can repeat the messages from this number on.
     first: u64,
@@ -83,15 +104,6 @@ pub struct Receipt {
     expected: u64,
     /// Whether the receiver lacks a message that was sent before the probe.
     is_behind: bool,
-}
-
-/// Messages of a member that this node will never get.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MessageGap {
-    /// The member.
-    pub sender: NodeId,
-    /// How long ago the last of the messages was published.
-    pub age: Duration,
 }
 
 /// What is due for one member.
@@ -128,9 +140,7 @@ struct KeptMessage {
 
 impl KeptMessage {
     fn bytes(&self) -> usize {
-        let texts = self.message.channel.len() + self.message.payload.len();
-        let fixed = size_of::<Self>() + size_of::<NumberedMessage>();
-        fixed + texts + self.preceding.len() * ANNOUNCED_BYTES
+        size_of::<Self>() + self.message.bytes() + self.preceding.len() * ANNOUNCED_BYTES
     }
 
     fn repeat(&self, now: Instant, into: &mut Transmission) {
@@ -184,20 +194,26 @@ impl Outbox {
         })
     }
 
-    /// Numbers a message, and keeps it for `members`. The caller sends it to those that it reaches.
+    /// Keeps the messages from now on for these members, and forgets all other nodes.
+    pub fn set_members(&mut self, members: &BTreeSet<NodeId>) {
+        self.receivers.retain(|id, _| members.contains(id));
+        members.iter().for_each(|id| _ = self.receiver(*id));
+    }
+
+    /// Numbers a message, and keeps it. The caller sends it to the members that it reaches.
     pub fn add(
         &mut self,
         now: Instant,
-        members: impl IntoIterator<Item = NodeId>,
         channel: &Bytes,
         payload: &Bytes,
+        causes: Vec<MessageCause>,
         preceding: Frontier,
     ) -> BroadcastMessage {
-        members.into_iter().for_each(|id| _ = self.receiver(id));
         let message = Arc::new(NumberedMessage {
             generation: self.generation,
             number: self.next,
             age: Duration::ZERO,
+            causes,
             channel: channel.clone(),
             payload: payload.clone(),
         });
@@ -265,14 +281,12 @@ impl Outbox {
         self.probe_at
     }
 
-    /// Drops the messages that are confirmed or too old, and forgets the nodes that are no longer members.
-    /// Returns whether a [transmission](Self::take_due) is due.
-    pub fn handle_timeout(&mut self, now: Instant, is_member: impl Fn(&NodeId) -> bool) -> bool {
+    /// Drops the messages that are confirmed or too old. Returns whether a [transmission](Self::take_due) is due.
+    pub fn handle_timeout(&mut self, now: Instant, is_reachable: impl Fn(&NodeId) -> bool) -> bool {
         if self.probe_at.take_if(|due| *due <= now).is_none() {
             return false;
         }
         self.unprobed_bytes = 0;
-        self.receivers.retain(|id, _| is_member(id));
         let needed = self.receivers.values().map(|of| of.confirmed).min();
         while let Some(oldest) = self.kept.front()
             && (needed.is_none_or(|needed| oldest.message.number < needed)
@@ -281,12 +295,13 @@ impl Outbox {
             self.drop_oldest();
         }
         self.kept.shrink_to(4 * self.kept.len());
-        for receiver in self.receivers.values_mut() {
+        let mut is_due = false;
+        for (id, receiver) in &mut self.receivers {
             receiver.needs_probe |= receiver.confirmed < self.next;
+            is_due |= receiver.needs_probe && is_reachable(id);
         }
-        let is_unconfirmed = needed.is_some_and(|needed| needed < self.next);
-        self.probe_at = is_unconfirmed.then_some(now + PROBE_INTERVAL);
-        is_unconfirmed
+        self.probe_at = (is_due || !self.kept.is_empty()).then_some(now + PROBE_INTERVAL);
+        is_due
     }
 
     /// The repetitions and probes for the members that can be reached. The caller must have sent all
@@ -332,50 +347,6 @@ impl Outbox {
     }
 }
 
-/// How far this node has got in the messages of each other node.
-#[derive(Debug, Default)]
-pub struct Inboxes(BTreeMap<NodeId, Inbox>);
-
-#[derive(Debug, Default)]
-struct Inbox {
-    generation: u64,
-    expected: u64,
-}
-
-impl Inboxes {
-    /// The number that this node expects of a process. A node handles no message of a peer's former
-    /// stream after those of its new one, so another generation is a later one.
-    fn expected(&mut self, from: NodeId, generation: u64) -> &mut u64 {
-        let inbox = self.0.entry(from).or_default();
-        if std::mem::replace(&mut inbox.generation, generation) != generation {
-            inbox.expected = 0;
-        }
-        &mut inbox.expected
-    }
-
-    /// Returns whether a message is the next one of its sender, and so must be delivered.
-    pub fn accept(&mut self, from: NodeId, message: &NumberedMessage) -> bool {
-        let expected = self.expected(from, message.generation);
-        let is_next = message.number == *expected;
-        *expected = expected.saturating_add(u64::from(is_next));
-        is_next
-    }
-
-    /// Answers a probe, and skips the messages that the sender cannot repeat.
-    pub fn answer(&mut self, sender: NodeId, probe: &Probe) -> (Receipt, Option<MessageGap>) {
-        let expected = self.expected(sender, probe.generation);
-        let dropped_age = probe.dropped_age.filter(|_| *expected < probe.first);
-        *expected = probe.first.max(*expected);
-        let receipt = Receipt {
-            generation: probe.generation,
-            round: probe.round,
-            expected: *expected,
-            is_behind: *expected < probe.next,
-        };
-        (receipt, dropped_age.map(|age| MessageGap { sender, age }))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
@@ -385,6 +356,23 @@ mod tests {
 
     const SENDER: NodeId = NodeId(1);
     const MEMBER: NodeId = NodeId(2);
+
+    fn outbox(generation: u64) -> Outbox {
+        let mut outbox = Outbox::new(generation);
+        outbox.set_members(&[MEMBER].into());
+        outbox
+    }
+
+    /// The numbers that the ready messages have as their channels; none for a gap.
+    fn take_numbers(inboxes: &mut Inboxes) -> Vec<Option<u64>> {
+        let ready = inboxes.take_ready(usize::MAX).into_iter();
+        Vec::from_iter(ready.map(|ready| match ready {
+            ReadyMessage::Published { channel, .. } => {
+                Some(str::from_utf8(&channel).unwrap().parse().unwrap())
+            }
+            ReadyMessage::Gap { .. } => None,
+        }))
+    }
 
     /// An outbox and one member, with the messages that are on their way between the two.
     struct Pair {
@@ -401,8 +389,8 @@ mod tests {
         fn new() -> Self {
             Self {
                 now: Instant::ZERO,
-                outbox: Outbox::new(7),
-                inboxes: Inboxes::default(),
+                outbox: outbox(7),
+                inboxes: Inboxes::new(MEMBER),
                 under_way: VecDeque::new(),
                 delivered: Vec::new(),
                 repeated: 0,
@@ -410,7 +398,8 @@ mod tests {
         }
 
         fn publish(&mut self, payload: &Bytes) {
-            let message = (self.outbox).add(self.now, [MEMBER], &"c".into(), payload, Vec::new());
+            let channel = self.outbox.next.to_string().into();
+            let message = (self.outbox).add(self.now, &channel, payload, Vec::new(), Vec::new());
             self.under_way.push_back(message);
         }
 
@@ -432,12 +421,10 @@ mod tests {
         fn receive(&mut self, message: BroadcastMessage) {
             match message {
                 BroadcastMessage::Published(message) => {
-                    let is_next = self.inboxes.accept(SENDER, &message);
-                    (self.delivered).extend(is_next.then_some(Some(message.number)));
+                    (self.inboxes).accept(self.now, SENDER, Arc::unwrap_or_clone(message), false);
                 }
                 BroadcastMessage::Probe(probe) => {
-                    let (receipt, gap) = self.inboxes.answer(SENDER, &probe);
-                    self.delivered.extend(gap.map(|_| None));
+                    let receipt = self.inboxes.answer(self.now, SENDER, &probe);
                     self.under_way.push_back(BroadcastMessage::Receipt(receipt));
                 }
                 BroadcastMessage::Receipt(receipt) => {
@@ -446,6 +433,7 @@ mod tests {
                     }
                 }
             }
+            self.delivered.extend(take_numbers(&mut self.inboxes));
         }
 
         /// Delivers all messages, until the outbox is empty and needs no timer.
@@ -547,17 +535,91 @@ mod tests {
         let mut pair = Pair::new();
         pair.publish(&"first".into());
         pair.settle();
-        pair.inboxes = Inboxes::default();
+        pair.inboxes = Inboxes::new(MEMBER);
         assert!(pair.outbox.note_relinked(MEMBER));
         pair.transmit();
         pair.publish(&"to a new process".into());
         pair.settle();
-        pair.outbox = Outbox::new(8);
+        pair.outbox = outbox(8);
         pair.publish(&"of a new process".into());
         pair.settle();
         assert_eq!(
             (pair.repeated, pair.delivered),
             (0, [0, 1, 0].map(Some).to_vec())
         );
+    }
+
+    const PUBLISHERS: [NodeId; 3] = [NodeId(3), NodeId(4), NodeId(5)];
+
+    /// The messages of each publisher, when a client has published 0 to 99 through them at random.
+    fn published_in_turn(rng: &mut SmallRng) -> [VecDeque<NumberedMessage>; 3] {
+        let mut nodes = PUBLISHERS.map(|id| (outbox(7), Inboxes::new(id), VecDeque::new()));
+        for number in 0..100 {
+            let (at, channel) = (rng.random_range(0..3), number.to_string().into());
+            let (outbox, inboxes, sent) = &mut nodes[at];
+            let message = outbox.add(
+                Instant::ZERO,
+                &channel,
+                &channel,
+                inboxes.take_causes(),
+                Vec::new(),
+            );
+            let BroadcastMessage::Published(message) = message else {
+                unreachable!()
+            };
+            sent.push_back(NumberedMessage::clone(&message));
+            for other in (0..3).filter(|other| *other != at) {
+                (nodes[other].1).accept(
+                    Instant::ZERO,
+                    PUBLISHERS[at],
+                    NumberedMessage::clone(&message),
+                    false,
+                );
+            }
+        }
+        nodes.map(|(.., sent)| sent)
+    }
+
+    #[test]
+    fn a_node_that_wakes_gets_the_messages_of_all_nodes_in_their_order() {
+        for seed in 0..300 {
+            let (mut rng, mut inboxes) = (SmallRng::seed_from_u64(seed), Inboxes::new(MEMBER));
+            let mut sent = published_in_turn(&mut rng);
+            while sent.iter().any(|of| !of.is_empty()) {
+                let (at, count) = (rng.random_range(0..3), rng.random_range(1..40));
+                for message in std::iter::from_fn(|| sent[at].pop_front()).take(count) {
+                    inboxes.accept(Instant::ZERO, PUBLISHERS[at], message, true);
+                }
+            }
+            assert_eq!(
+                take_numbers(&mut inboxes),
+                Vec::from_iter((0..100).map(Some)),
+                "{seed}"
+            );
+            assert_eq!(inboxes.poll_timeout(), None);
+        }
+    }
+
+    #[test]
+    fn only_late_messages_wait_for_a_node_that_has_died_and_not_for_long() {
+        for age in [Duration::ZERO, PROBE_INTERVAL] {
+            let mut inboxes = Inboxes::new(MEMBER);
+            let [sent, ..] = published_in_turn(&mut SmallRng::seed_from_u64(1));
+            let count = sent.len();
+            for message in sent {
+                inboxes.accept(
+                    Instant::ZERO,
+                    PUBLISHERS[0],
+                    NumberedMessage { age, ..message },
+                    false,
+                );
+            }
+            assert_eq!(inboxes.ready_count() == count, age.is_zero());
+            inboxes.release_due(Instant::ZERO + inboxes::HELD_FOR);
+            assert_eq!(
+                (inboxes.ready_count(), inboxes.poll_timeout()),
+                (count, None)
+            );
+        }
     }
 }

@@ -17,7 +17,7 @@ use netdb_core::machine::Now;
 use netdb_core::object::key_of;
 use netdb_core::placement::PartitionId;
 use netdb_node::long_traffic::LongTraffic;
-use netdb_node::replication::{PeerMessage, Reply, Request};
+use netdb_node::replication::{PeerMessage, ReadyMessage, Reply, Request};
 use netdb_node::request::ConsistencyLevel;
 use netdb_node::{Ahead, Effect, Node};
 use parking_lot::{Mutex, RwLock};
@@ -61,6 +61,8 @@ pub(crate) struct DataPlane {
     messages: Arc<Messages>,
     /// Held while published messages are numbered and queued, so that the links get them in that order.
     sending: Mutex<()>,
+    /// Held while messages of other nodes are passed to the listeners, so that these get them in their order.
+    delivering: Mutex<()>,
     surveys: Arc<Surveys>,
     members: Arc<Members>,
     settings: Arc<LiveSettings>,
@@ -102,6 +104,7 @@ impl DataPlane {
             counters,
             messages,
             sending: Mutex::default(),
+            delivering: Mutex::default(),
             surveys,
             commits: WholeCommits::default(),
             turn_runner: RwLock::default(),
@@ -211,15 +214,7 @@ impl DataPlane {
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
-                Effect::Published {
-                    channel,
-                    payload,
-                    age,
-                } => _ = self.messages.tell(&channel, &payload, age),
-                Effect::MessagesMissed(gap) => {
-                    self.tell_of_gap(gap.sender);
-                    self.messages.tell_gap(gap.age);
-                }
+                Effect::Deliver(count) => self.deliver(count),
                 Effect::Transmit => {
                     let _sending = self.sending.lock();
                     self.act(|now, effects| self.node.announcer().transmit(now, effects));
@@ -286,6 +281,24 @@ impl DataPlane {
         (self.node.announcer()).publish(now, channel, payload, &mut effects);
         self.execute(effects);
         told
+    }
+
+    /// Passes the next messages of other nodes to the listeners.
+    fn deliver(&self, count: usize) {
+        let _delivering = self.delivering.lock();
+        for ready in self.node.announcer().take_ready(count) {
+            match ready {
+                ReadyMessage::Published {
+                    channel,
+                    payload,
+                    age,
+                } => _ = self.messages.tell(&channel, &payload, age),
+                ReadyMessage::Gap { sender, age } => {
+                    self.tell_of_gap(sender);
+                    self.messages.tell_gap(age);
+                }
+            }
+        }
     }
 
     fn publish_all(&self, messages: &[(Bytes, Bytes)]) {

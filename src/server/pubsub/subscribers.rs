@@ -293,7 +293,7 @@ impl Listener for Subscribers {
         delivered
     }
 
-    /// A client of Redis misses messages only while it is disconnected, so only that tells it of a gap.
+    /// Disconnects the subscribers, because the Redis protocol has no other way to report lost messages.
     fn note_gap(&self, age: Duration) {
         let table = self.table.read();
         for (mailbox, since) in table.all().flat_map(|(_, _, group)| group.values()) {

@@ -210,12 +210,15 @@ fn a_node_that_wakes_reaches_the_subscribers_of_all_nodes() {
     assert_eq!(lister.next(SOON).unwrap()[0].lines().count(), 2);
 }
 
+/// The client publishes through the two other nodes in turn.
 #[test]
 fn the_subscribers_of_a_paused_node_get_what_was_published_meanwhile() {
     let cluster = Cluster::start(3);
-    let (steady, paused) = (&cluster.nodes[0], &cluster.nodes[2]);
+    let (paused, steady) = cluster.nodes.split_last().unwrap();
     let mut listener = Listener::new(paused, &["SUBSCRIBE", "news"]);
-    listener.await_link(|| drop(publish(steady, "news", "are you there?")));
+    for node in steady {
+        listener.await_link(|| drop(publish(node, "news", "are you there?")));
+    }
     let numbers = Vec::from_iter((0..30).map(|number| number.to_string()));
     for (at, number) in numbers.iter().enumerate() {
         match at {
@@ -223,7 +226,7 @@ fn the_subscribers_of_a_paused_node_get_what_was_published_meanwhile() {
             20 => paused.signal("CONT"),
             _ => {}
         }
-        publish(steady, "news", number);
+        publish(&steady[at % 2], "news", number);
     }
     for number in &numbers {
         listener.expect(&["message", "news", number]);

@@ -362,6 +362,52 @@ fn a_message_must_be_sent_until_it_is_confirmed() {
     });
 }
 
+/// A client publishes through two nodes in turn, while the third is paused or cut off.
+#[test]
+fn a_late_message_must_wait_for_its_causes() {
+    const ORDERED: &str = "late_messages_keep_their_order";
+    for is_paused in [true, false] {
+        let profiles = with(InjectedFault::IgnoreCauses, quiet());
+        notices(ORDERED, profiles, |world| {
+            let [first, second, node] = world.warm_up()?;
+            let length = Duration::from_secs(5);
+            if is_paused {
+                world.step(Fault::Pause { node, length });
+            } else {
+                world.strike(node, Strike::CutOff, length);
+            }
+            let sent = Vec::from_iter((0..100).map(|number| Bytes::from(vec![number])));
+            for (payload, through) in sent.iter().zip([first, second].into_iter().cycle()) {
+                world.with_data(through, |data, now, effects| {
+                    data.announcer().publish(now, payload, payload, effects)
+                });
+                world.pass(100)?;
+            }
+            world.pass(3_000)?;
+            let here = world.delivered.iter().filter(|(at, _)| *at == node);
+            let is_ordered = here.map(|(_, payload)| payload).eq(&sent);
+            world.demand(ORDERED, is_ordered)
+        });
+    }
+}
+
+#[test]
+fn a_woken_node_does_not_wait_for_a_member_that_has_died() {
+    let story = |world: &mut World| {
+        let [_, node, peer] = world.warm_up()?;
+        let length = Duration::from_secs(3);
+        world.step(Fault::Pause { node, length });
+        world.pass(2_000)?;
+        world.crash(peer, Disk::Kept);
+        world.pass(1_001)?;
+        let key = Bytes::from([SYSTEM_KEY, b"users"].concat());
+        let (_, ms) = world.request(node, Request::Find { key }, ConsistencyLevel::Quorum)?;
+        world.step(Fault::Start { node: peer });
+        world.demand(PROMPT, ms < 900)
+    };
+    play("woken-beside-dead", quiet(), story).expect("it holds");
+}
+
 /// Every node reads the cluster's own records once a minute, at `write=one`. That must not make it ask for
 /// leases.
 #[test]

@@ -782,6 +782,14 @@ impl World {
         }
     }
 
+    fn deliver_published(&mut self, index: usize, count: usize) {
+        for ready in self.data(index).announcer().take_ready(count) {
+            if let netdb_node::replication::ReadyMessage::Published { payload, .. } = ready {
+                self.delivered.push((index, payload));
+            }
+        }
+    }
+
     fn carry_out(&mut self, index: usize, actions: Actions) {
         for (to, packet) in actions.packets {
             self.send_packet(index, to, packet);
@@ -821,9 +829,8 @@ impl World {
                 Effect::Transmit => self.with_data(index, |data, now, effects| {
                     data.announcer().transmit(now, effects)
                 }),
-                Effect::Published { payload, .. } => self.delivered.push((index, payload)),
-                Effect::MessagesMissed(_)
-                | Effect::Survey { .. }
+                Effect::Deliver(count) => self.deliver_published(index, count),
+                Effect::Survey { .. }
                 | Effect::Expired { .. }
                 | Effect::TakeIn
                 | Effect::Queued => {}

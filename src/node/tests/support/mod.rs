@@ -196,7 +196,7 @@ impl<X> TestCluster<X> {
                 Effect::Transmit => self.call(at, |node, now, effects| {
                     node.announcer().transmit(now, effects)
                 }),
-                Effect::Published { .. } | Effect::MessagesMissed(_) | Effect::Survey { .. } => {}
+                Effect::Deliver(_) | Effect::Survey { .. } => {}
             }
         }
         if is_woken && self.decides {

@@ -116,6 +116,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::AskFarWithoutLease
         | InjectedFault::LeaveSystemUnleased
         | InjectedFault::SendMessagesOnce
+        | InjectedFault::IgnoreCauses
         | InjectedFault::AwaitLatestSnapshot
         | InjectedFault::AwaitPrimaryInIsolation
         | InjectedFault::RunAbandonedRequests
