@@ -148,10 +148,10 @@ impl Announcer {
         let now = call.now().mono;
         match message {
             BroadcastMessage::Published(message) => {
-                let is_waking = self.copies.leases().is_waking_at(now);
+                let was_held_up = self.copies.leases().was_held_up(now);
                 let message = Arc::unwrap_or_clone(message);
                 self.with_inboxes(call, |inboxes| {
-                    inboxes.accept(now, from, message, is_waking)
+                    inboxes.accept(now, from, message, was_held_up)
                 });
             }
             BroadcastMessage::Probe(probe) => {

@@ -422,6 +422,11 @@ impl Leases {
         self.has_stalled_within(now, SILENCE)
     }
 
+    /// Whether this process has just been held up, even briefly, so that it reads what has piled up on its links.
+    pub(crate) fn was_held_up(&self, now: Instant) -> bool {
+        self.is_waking_at(now) || !self.stalls.recent_delay(now).is_zero()
+    }
+
     fn has_stalled_within(&self, now: Instant, time: Duration) -> bool {
         let since = self.running_since(now);
         since != Instant::ZERO && now.since(since) < time

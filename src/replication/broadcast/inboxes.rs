@@ -118,14 +118,14 @@ impl Inboxes {
         }))
     }
 
-    /// Takes a message if it is the next one of its sender. On a node that `is_waking` from a stall, every
+    /// Takes a message if it is the next one of its sender. On a node that `was_held_up` by a stall, every
     /// message counts as late.
     pub fn accept(
         &mut self,
         now: Instant,
         from: NodeId,
         message: NumberedMessage,
-        is_waking: bool,
+        was_held_up: bool,
     ) {
         let inbox = self.of(now, from, message.generation);
         if message.number != inbox.expected {
@@ -133,7 +133,7 @@ impl Inboxes {
         }
         inbox.expected = inbox.expected.saturating_add(1);
         // A message that is in time must not overtake the late ones.
-        if message.age.is_zero() && !is_waking && self.held_until.is_none() {
+        if message.age.is_zero() && !was_held_up && self.held_until.is_none() {
             return self.ready.push_back(ready(message, Duration::ZERO));
         }
         self.held_bytes += message.bytes();

@@ -233,6 +233,30 @@ fn the_subscribers_of_a_paused_node_get_what_was_published_meanwhile() {
     }
 }
 
+/// The pause is too short to close a link, so the messages of each node wait in its socket.
+#[test]
+fn a_short_pause_of_their_node_keeps_messages_in_order() {
+    let cluster = Cluster::start(3);
+    let (paused, steady) = cluster.nodes.split_last().unwrap();
+    let mut listener = Listener::new(paused, &["SUBSCRIBE", "news"]);
+    let mut publishers = Vec::new();
+    for node in steady {
+        listener.await_link(|| drop(publish(node, "news", "are you there?")));
+        publishers.push(node.connect());
+    }
+    paused.signal("STOP");
+    let numbers = Vec::from_iter((0..8).map(|number| number.to_string()));
+    for (at, number) in numbers.iter().enumerate() {
+        publishers[at % 2]
+            .call(&["PUBLISH", "news", number])
+            .unwrap();
+    }
+    paused.signal("CONT");
+    for number in &numbers {
+        listener.expect(&["message", "news", number]);
+    }
+}
+
 #[test]
 fn a_subscriber_is_disconnected_if_its_node_has_missed_more_than_is_kept() {
     let cluster = Cluster::start(3);
