@@ -173,16 +173,16 @@ impl Announcer {
     ) -> T {
         let inboxes = &mut *self.inboxes.lock();
         let (before, done) = (inboxes.ready_count(), work(inboxes));
-        match (inboxes.ready_count() - before, call.effects().last_mut()) {
-            (0, _) => {}
-            (count, Some(Effect::Deliver(earlier))) => *earlier += count,
-            (count, _) => call.push(Effect::Deliver(count)),
+        if inboxes.ready_count() > before {
+            call.effects()
+                .pop_if(|last| matches!(last, Effect::Deliver(_)));
+            call.push(Effect::Deliver(inboxes.ready_count()));
         }
         done
     }
 
-    /// The next messages for the subscribers of this node. The caller must pass them on before any thread takes
-    /// more.
+    /// What is left of the first `count` messages for the subscribers of this node. The caller must pass them on
+    /// before any thread takes more.
     pub fn take_ready(&self, count: usize) -> Vec<ReadyMessage> {
         self.inboxes.lock().take_ready(count)
     }

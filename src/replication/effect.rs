@@ -61,7 +61,7 @@ pub enum Effect {
         /// The script or transaction, as the client's node has encoded it.
         program: Bytes,
     },
-    /// Pass this many messages of `Announcer::take_ready` to the subscribers on this node.
+    /// Pass what `Announcer::take_ready` returns for this count to the subscribers on this node.
     Deliver(usize),
     /// Call `Announcer::transmit`.
     Transmit,

@@ -302,10 +302,18 @@ impl Surveys {
         })
     }
 
+    /// Sends an empty question. A member answers that when it has handled all that this node has sent before.
+    pub fn barrier(self: &Arc<Self>) -> Option<Survey> {
+        self.ask(|_| true, Bytes::new)
+    }
+
     /// Handles a member's question or answer.
     pub(crate) fn receive(self: &Arc<Self>, from: NodeId, message: SurveyMessage) {
         match message {
             SurveyMessage::Answer { id, answer } => self.settle(id, from, answer),
+            SurveyMessage::Question { id, question } if question.is_empty() => {
+                self.send(from, SurveyMessage::Answer { id, answer: None });
+            }
             SurveyMessage::Question { id, question } => {
                 let back = SurveyReturn {
                     surveys: self.clone(),

@@ -1,6 +1,6 @@
 //! The receiving side of the broadcast.
 //!
-//! A `PUBLISH` is answered when the members that answer have its message, so messages that come in time are in
+//! A `PUBLISH` is answered when the running members have delivered its message, so messages that come in time are in
 //! order. Late messages come from each sender in one batch. They wait for their causes, which merges the
 //! batches in the order of publishing (causal broadcast, PROTOCOL R109).
 
@@ -52,8 +52,10 @@ pub struct Inboxes {
     /// The memory of the messages that wait for their causes, and when they stop waiting.
     held_bytes: usize,
     held_until: Option<Instant>,
-    /// In the order of delivery. Bounded, because the task that adds entries takes as many out before it reads on.
+    /// In the order of delivery. Bounded, because the task that adds entries takes them out before it reads on.
     ready: VecDeque<ReadyMessage>,
+    /// How many ready messages were taken so far.
+    taken: usize,
 }
 
 /// The messages of one other node.
@@ -85,6 +87,7 @@ impl Inboxes {
             held_bytes: 0,
             held_until: None,
             ready: VecDeque::new(),
+            taken: 0,
         }
     }
 
@@ -225,14 +228,16 @@ impl Inboxes {
         while self.release_first(now, sender) {}
     }
 
-    /// How many messages are ready.
+    /// How many messages have become ready so far.
     pub fn ready_count(&self) -> usize {
-        self.ready.len()
+        self.taken + self.ready.len()
     }
 
-    /// Takes up to `count` of the ready messages, in their order.
+    /// Takes what is left of the first `count` messages that have become ready, in their order.
     pub fn take_ready(&mut self, count: usize) -> Vec<ReadyMessage> {
-        let taken = Vec::from_iter(self.ready.drain(..count.min(self.ready.len())));
+        let left = count.saturating_sub(self.taken).min(self.ready.len());
+        self.taken += left;
+        let taken = Vec::from_iter(self.ready.drain(..left));
         if self.ready.is_empty() {
             self.ready.shrink_to(ROOM_KEPT);
         }

@@ -1,7 +1,8 @@
 //! `PUBLISH`: when its message leaves, and how many subscriptions in the cluster it reaches.
 //!
 //! The question leaves before the message, on the same links. So a subscriber is counted if its
-//! subscription was acknowledged before, even if it leaves as soon as it has the message.
+//! subscription was acknowledged before, even if it leaves as soon as it has the message. A barrier follows
+//! the message, and the reply waits for both. So the client's next message cannot overtake through another node.
 
 use std::sync::Weak;
 
@@ -16,9 +17,7 @@ use crate::outcome::{Outcome, Wait};
 use crate::spec::{Body, CommandFlags, Context, ReplyMode};
 use crate::survey::question::{MemberQuestion, answers_of};
 
-/// For a message of at least this length, the survey is sent after the message. Otherwise the reply
-/// would come while the message is still on its way, and the next message could overtake it through
-/// another node.
+/// A message of this length is never postponed, because a postponed message does not wait for crowded links.
 const LONG_BYTES: usize = 16 * 1024;
 
 /// Publishes a message, and counts its receivers. Later commands do not wait for the count.
@@ -97,14 +96,8 @@ fn send(
     if node.lifecycle().is_stopping() {
         return Outcome::Known(Err(RequestError::ShuttingDown.into()));
     }
-    let ask = |last| asks.then(|| PendingAudience::ask(node, last, channel));
-    let (pending, here) = if payload.len() < LONG_BYTES {
-        (ask(last), node.publish(channel, payload))
-    } else {
-        let here = node.publish(channel, payload);
-        *last = Weak::new();
-        (ask(last), here)
-    };
+    let pending = asks.then(|| PendingAudience::ask(node, last, channel));
+    let here = node.publish(channel, payload);
     match pending.flatten() {
         None => reply(here, 0).into(),
         Some(pending) => Outcome::later(Wait::Replies, async move {

@@ -169,6 +169,56 @@ fn what_one_node_publishes_others_hear_in_order() {
     two.signal("CONT");
 }
 
+/// A pipeline's reply once came while its last messages were on their way, and the next message overtook them.
+#[test]
+fn a_message_follows_those_that_were_answered_on_other_nodes() {
+    const BURST: usize = 40;
+    let cluster = Cluster::start(3);
+    let mut listener = Listener::new(&cluster.nodes[0], &["SUBSCRIBE", "news"]);
+    for node in &cluster.nodes {
+        listener.await_link(|| drop(publish(node, "news", "are you there?")));
+    }
+    let open = |node: &Node| Listener::open(node.ports.client).unwrap();
+    let (mut far, mut near) = (open(&cluster.nodes[1]), open(&cluster.nodes[0]));
+    let (long, mut burst) = ("x".repeat(8_000), BytesMut::new());
+    (0..BURST).for_each(|_| encode_request(&["PUBLISH", "news", &long], &mut burst));
+    for _ in 0..150 {
+        far.stream.write_all(&burst).unwrap();
+        (0..BURST).for_each(|_| drop(far.next(SOON).unwrap()));
+        near.say(&["PUBLISH", "news", "last"]).unwrap();
+        near.expect(&["1"]);
+        let heard = Vec::from_iter((0..=BURST).map(|_| listener.next(SOON).unwrap()));
+        assert_eq!(
+            heard.iter().position(|frame| frame[2] == "last"),
+            Some(BURST)
+        );
+    }
+}
+
+/// A barrier for each channel would cost a round trip for each.
+#[test]
+fn the_messages_of_a_pipeline_share_their_barrier() {
+    const CHANNELS: u64 = 10_000;
+    let cluster = Cluster::start(2);
+    let node = &cluster.nodes[0];
+    let sent = || {
+        node.status().unwrap()["peer_messages_sent"]
+            .parse::<u64>()
+            .unwrap()
+    };
+    let (mut publisher, mut burst) = (Listener::open(node.ports.client).unwrap(), BytesMut::new());
+    for channel in 0..CHANNELS {
+        encode_request(&["PUBLISH", &channel.to_string(), "x"], &mut burst);
+    }
+    node.await_links(1);
+    let before = sent();
+    publisher.stream.write_all(&burst).unwrap();
+    (0..CHANNELS).for_each(|_| publisher.expect(&["0"]));
+    // Each channel needs its question and its message.
+    let further = sent() - before - 2 * CHANNELS;
+    assert!(further < CHANNELS / 2, "{further}");
+}
+
 /// Pauses the last node until its peers have closed their links to that node.
 fn pause_last_node(cluster: &Cluster) {
     let (paused, others) = cluster.nodes.split_last().unwrap();
