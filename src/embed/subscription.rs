@@ -42,15 +42,18 @@ struct Subscriber {
 }
 
 impl Listener for Subscriber {
-    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize {
+    fn receivers(&self, channel: &Bytes) -> usize {
+        usize::from(self.channels.contains(channel))
+    }
+
+    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) {
         if !self.channels.contains(channel) || !self.since.precedes(age) {
-            return 0;
+            return;
         }
         let (channel, payload) = (channel.clone(), payload.clone());
         if self.sender.try_send(Message { channel, payload }).is_err() {
             self.missed.fetch_add(1, Ordering::Relaxed);
         }
-        1
     }
 
     fn note_gap(&self, age: Duration) {

@@ -13,14 +13,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use bytes::Bytes;
 use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    BroadcastMessage, Call, Effect, Frontier, Inboxes, Ordered, Outbox, PeerMessage,
-    PrimaryMessage, Rank, ReadyMessage, Transmission,
+    BroadcastMessage, Burst, BurstMessages, Call, Effect, Frontier, Inboxes, Ordered, Outbox,
+    PeerMessage, PrimaryMessage, Rank, ReadyBurst, Transmission,
 };
 use netdb_store::InjectedFault;
 
@@ -43,14 +43,14 @@ pub struct Announcer {
 
 impl Announcer {
     pub(crate) fn new(copies: Arc<Copies>, generation: u64) -> Self {
-        let inboxes = Ordered::new(Rank::Detail, Inboxes::new(copies.me()));
+        let me = copies.me();
         Self {
             copies,
             unannounced: AtomicU64::new(0),
             hashes: Ordered::new(Rank::Detail, BTreeMap::new()),
             elsewhere: Ordered::new(Rank::Detail, BTreeMap::new()),
-            outbox: Ordered::new(Rank::Detail, Outbox::new(generation)),
-            inboxes,
+            outbox: Ordered::new(Rank::Detail, Outbox::new(me, generation)),
+            inboxes: Ordered::new(Rank::Detail, Inboxes::new(me)),
         }
     }
 
@@ -100,24 +100,41 @@ impl Announcer {
         writes
     }
 
-    /// Sends what a client of this node publishes to every reachable member, and keeps it for the others. The
-    /// caller must inform the subscribers of this node, and carry out the effects before it publishes or
+    /// Sends what clients of this node publish to its subscribers and to every reachable member, and keeps it for
+    /// the other members. The caller must carry out the effects before it publishes or
     /// [transmits](Self::transmit) again.
-    pub fn publish(&self, now: Now, channel: &Bytes, payload: &Bytes, effects: &mut Vec<Effect>) {
+    pub fn publish(&self, now: Now, messages: BurstMessages, effects: &mut Vec<Effect>) {
         let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
         if view.members.is_empty() && view.reachable.is_empty() {
-            return;
+            return self.deliver_unnumbered(call, messages);
         }
         let writes = self.take_unannounced();
         let mut causes = self.inboxes.lock().take_causes();
         causes.retain(|_| !self.copies.breaks(InjectedFault::IgnoreCauses));
         let mut outbox = self.outbox.lock();
-        let message = outbox.add(now.mono, channel, payload, causes, writes.clone());
+        let burst = outbox.add(now.mono, messages, causes, writes.clone());
         call.extend(outbox.hasten_probes(now.mono).then_some(Effect::TakeIn));
         drop(outbox);
         for &to in &view.reachable {
-            send(call, to, writes.clone(), [message.clone()]);
+            send(
+                call,
+                to,
+                writes.clone(),
+                [BroadcastMessage::Burst(Arc::clone(&burst))],
+            );
         }
+        self.accept(call, burst);
+    }
+
+    /// Has messages delivered that are no part of the broadcast.
+    pub(crate) fn deliver_unnumbered(&self, call: &mut Call<'_>, messages: BurstMessages) {
+        self.with_inboxes(call, |of| of.make_ready(messages, Duration::ZERO));
+    }
+
+    fn accept(&self, call: &mut Call<'_>, burst: Arc<Burst>) {
+        let now = call.now().mono;
+        let was_held_up = self.copies.leases().was_held_up(now);
+        self.with_inboxes(call, |inboxes| inboxes.accept(now, burst, was_held_up));
     }
 
     /// Sends the messages again that members lack, and asks the members how far they have got. The caller
@@ -147,13 +164,8 @@ impl Announcer {
     pub(crate) fn receive(&self, call: &mut Call<'_>, from: NodeId, message: BroadcastMessage) {
         let now = call.now().mono;
         match message {
-            BroadcastMessage::Published(message) => {
-                let was_held_up = self.copies.leases().was_held_up(now);
-                let message = Arc::unwrap_or_clone(message);
-                self.with_inboxes(call, |inboxes| {
-                    inboxes.accept(now, from, message, was_held_up)
-                });
-            }
+            BroadcastMessage::Published(message) => self.accept(call, message.to_burst(from)),
+            BroadcastMessage::Burst(burst) => self.accept(call, burst),
             BroadcastMessage::Probe(probe) => {
                 let receipt = self.with_inboxes(call, |inboxes| inboxes.answer(now, from, &probe));
                 send(call, from, Vec::new(), [BroadcastMessage::Receipt(receipt)]);
@@ -166,11 +178,7 @@ impl Announcer {
     }
 
     /// Runs `work`, and has the messages delivered that it makes ready.
-    pub(crate) fn with_inboxes<T>(
-        &self,
-        call: &mut Call<'_>,
-        work: impl FnOnce(&mut Inboxes) -> T,
-    ) -> T {
+    fn with_inboxes<T>(&self, call: &mut Call<'_>, work: impl FnOnce(&mut Inboxes) -> T) -> T {
         let inboxes = &mut *self.inboxes.lock();
         let (before, done) = (inboxes.ready_count(), work(inboxes));
         if inboxes.ready_count() > before {
@@ -181,9 +189,9 @@ impl Announcer {
         done
     }
 
-    /// What is left of the first `count` messages for the subscribers of this node. The caller must pass them on
+    /// What is left of the first `count` bursts for the subscribers of this node. The caller must pass them on
     /// before any thread takes more.
-    pub fn take_ready(&self, count: usize) -> Vec<ReadyMessage> {
+    pub fn take_ready(&self, count: usize) -> Vec<ReadyBurst> {
         self.inboxes.lock().take_ready(count)
     }
 
@@ -234,9 +242,6 @@ fn bit(shard: usize) -> u64 {
 mod tests {
     use crate::Node;
 
-    use std::time::Duration;
-
-    use netdb_replication::NumberedMessage;
     use netdb_store::engine::Memory;
     use rand::SeedableRng;
     use rand::rngs::SmallRng;
@@ -254,41 +259,32 @@ mod tests {
         let engine = remembering(Memory::new(), &[me, peers[0], peers[1]]);
         let rng = SmallRng::seed_from_u64(1);
         let node: Node = Node::open(&params(me), &engine, rng, now).unwrap();
-        let (channel, payload) = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
+        let messages = BurstMessages::from([("news".into(), "hello".into())]);
         let mut effects = Vec::new();
-        node.announcer()
-            .publish(now, &channel, &payload, &mut effects);
-        assert!(effects.is_empty(), "nobody is within reach");
+        (node.announcer()).publish(now, Arc::clone(&messages), &mut effects);
+        assert_eq!(effects, [Effect::Deliver(1)], "nobody is within reach");
 
         node.cluster().reach(now, peers.into(), &mut Vec::new());
-        node.announcer()
-            .publish(now, &channel, &payload, &mut effects);
-        let numbered = |number| {
-            PeerMessage::Broadcast(BroadcastMessage::Published(Arc::new(NumberedMessage {
-                generation: 1,
-                number,
-                channel: channel.clone(),
-                payload: payload.clone(),
-                ..NumberedMessage::default()
-            })))
+        effects.clear();
+        (node.announcer()).publish(now, Arc::clone(&messages), &mut effects);
+        let burst_of = |outbox: &mut Outbox| {
+            let burst = outbox.add(now.mono, Arc::clone(&messages), Vec::new(), Vec::new());
+            PeerMessage::Broadcast(BroadcastMessage::Burst(burst))
         };
+        let mut own = Outbox::new(me, 1);
+        let [_, second] = [(); 2].map(|()| burst_of(&mut own));
         let to = |to| Effect::Send {
             to,
-            message: numbered(1),
+            message: second.clone(),
         };
-        assert_eq!(effects, peers.map(to));
+        assert_eq!(effects, [to(peers[0]), to(peers[1]), Effect::Deliver(2)]);
 
         effects.clear();
-        node.receive_all(now, peers[0], [numbered(0), numbered(0)], &mut effects);
-        assert_eq!(effects, [Effect::Deliver(1)]);
+        let of_peer = burst_of(&mut Outbox::new(peers[0], 1));
+        node.receive_all(now, peers[0], [of_peer.clone(), of_peer], &mut effects);
+        assert_eq!(effects, [Effect::Deliver(3)]);
         let age = Duration::ZERO;
-        assert_eq!(
-            node.announcer().take_ready(2),
-            [ReadyMessage::Published {
-                channel,
-                payload,
-                age
-            }]
-        );
+        let ready = ReadyBurst::Published { messages, age };
+        assert_eq!(node.announcer().take_ready(4), vec![ready; 3]);
     }
 }

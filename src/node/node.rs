@@ -470,7 +470,7 @@ impl Node {
             PeerMessage::Used(hashes) => self.copies.changes().history().note_told(&hashes),
             PeerMessage::Survey(message) => call.push(Effect::Survey { from, message }),
             PeerMessage::Published { channel, payload } => {
-                (self.announcer).with_inboxes(call, |of| of.accept_unnumbered(channel, payload))
+                (self.announcer).deliver_unnumbered(call, [(channel, payload)].into())
             }
             PeerMessage::Broadcast(message) => self.announcer.receive(call, from, message),
 

@@ -61,7 +61,8 @@ pub enum Effect {
         /// The script or transaction, as the client's node has encoded it.
         program: Bytes,
     },
-    /// Pass what `Announcer::take_ready` returns for this count to the subscribers on this node.
+    /// This many bursts have become ready since the node started. Take the remaining ones with
+    /// `Announcer::take_ready`, and pass them to the subscribers on this node.
     Deliver(usize),
     /// Call `Announcer::transmit`.
     Transmit,

@@ -169,7 +169,9 @@ impl Counters {
     pub(super) fn dropped(&self, message: &PeerMessage) {
         match message {
             PeerMessage::Push { .. } => self.pushes_dropped.one(),
-            PeerMessage::Broadcast(BroadcastMessage::Published(_)) => self.published_dropped.one(),
+            PeerMessage::Broadcast(BroadcastMessage::Burst(burst)) => {
+                self.published_dropped.add(burst.messages().len())
+            }
             _ => self.messages_dropped.one(),
         }
     }

@@ -17,6 +17,7 @@ use crate::lifecycle::Lifecycle;
 use crate::messages::Messages;
 use crate::operator::Operator;
 use crate::plane::DataPlane;
+use crate::plane::burst::OpenBurst;
 use crate::plane::commits::CommandLock;
 use crate::plane::turn::Turn;
 use crate::profile::NodeProfile;
@@ -209,14 +210,19 @@ impl Handle {
     }
 
     /// Publishes a message in the whole cluster, without waiting. Returns how many subscribers of
-    /// this node received it. In a turn, the message is kept until the turn takes effect, and the
+    /// this node get it. In a turn, the message is kept until the turn takes effect, and the
     /// result is 0.
     pub fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
         let Some(turn) = self.turn() else {
-            return self.parts.plane.publish(channel, payload);
+            return self.open_burst().push(channel.clone(), payload.clone());
         };
         turn.publish(channel, payload);
         0
+    }
+
+    /// An empty burst, which publishes several messages together. It takes no part in a turn.
+    pub fn open_burst(&self) -> OpenBurst<'_> {
+        self.parts.plane.open_burst()
     }
 
     /// Waits until the links are no longer [crowded](Links::are_crowded). A member that takes nothing

@@ -16,8 +16,11 @@ use crate::system::clock::since_boot;
 /// Gets what is published in the cluster. Its methods run on the task of the publisher or of a peer's
 /// stream, and must not block.
 pub trait Listener: Send + Sync {
-    /// Passes a message to the subscriptions that [precede](Subscribed::precedes) it. Returns their number.
-    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize;
+    /// How many subscriptions a message to this channel would reach now.
+    fn receivers(&self, channel: &Bytes) -> usize;
+
+    /// Passes a message to the subscriptions that [precede](Subscribed::precedes) it.
+    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration);
 
     /// Notes that messages to unknown channels were lost, of which the last has this age.
     fn note_gap(&self, age: Duration);
@@ -67,13 +70,21 @@ impl Messages {
         }
     }
 
-    /// Passes a message to all listeners. Returns how many subscribers received it.
-    pub(crate) fn tell(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize {
-        self.listeners
-            .read()
-            .iter()
-            .map(|(_, listener)| listener.deliver(channel, payload, age))
+    /// How many subscriptions on this node a message to this channel would reach now.
+    pub(crate) fn receivers(&self, channel: &Bytes) -> usize {
+        let listeners = self.listeners.read();
+        (listeners.iter())
+            .map(|(_, listener)| listener.receivers(channel))
             .sum()
+    }
+
+    /// Passes messages of this age to all listeners.
+    pub(crate) fn tell(&self, messages: &[(Bytes, Bytes)], age: Duration) {
+        for (_, listener) in &*self.listeners.read() {
+            for (channel, payload) in messages {
+                listener.deliver(channel, payload, age);
+            }
+        }
     }
 
     /// Tells all listeners that messages were lost, of which the last has this age.

@@ -537,9 +537,12 @@ async fn a_long_value_on_a_slow_stream_costs_no_lease() {
 
 /// Records the channel of each message.
 impl Listener for parking_lot::Mutex<Vec<Bytes>> {
-    fn deliver(&self, channel: &Bytes, _: &Bytes, _: Duration) -> usize {
-        self.lock().push(channel.clone());
+    fn receivers(&self, _: &Bytes) -> usize {
         1
+    }
+
+    fn deliver(&self, channel: &Bytes, _: &Bytes, _: Duration) {
+        self.lock().push(channel.clone());
     }
 
     fn note_gap(&self, _: Duration) {}

@@ -230,6 +230,11 @@ pub(super) fn run(context: &mut Context<'_>, args: &mut Args) -> Result<Outcome,
     };
     context.session.called = command.map(|command| called(command, false));
     let row = row(command, args).map_err(|failure| refused(context, args, failure))?;
+    if !context.burst.is_empty() && !row.is(CommandFlags::TO_CHANNEL) {
+        // Publishing takes shard locks.
+        context.release();
+        context.burst.send();
+    }
     let call = CommandCall {
         row,
         command: found,

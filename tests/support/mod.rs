@@ -602,6 +602,13 @@ impl Node {
         fields(self.try_call(&["NETDB", "STATUS"])?)
     }
 
+    /// How many messages the node has sent to its peers.
+    pub fn peer_messages_sent(&self) -> u64 {
+        self.status().unwrap()["peer_messages_sent"]
+            .parse()
+            .unwrap()
+    }
+
     /// Waits until the node has links to exactly `count` others.
     #[track_caller]
     pub fn await_links(&self, count: usize) {

@@ -486,7 +486,7 @@ fn reads_after_a_message_wait_for_the_decision_before_it() {
     let publish = |nodes: &mut Nodes| {
         nodes.call(2, |node, now, effects| {
             node.announcer()
-                .publish(now, &"changed".into(), &"key".into(), effects);
+                .publish(now, [("changed".into(), "key".into())].into(), effects);
         });
     };
     publish(&mut nodes);

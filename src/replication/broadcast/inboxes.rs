@@ -1,38 +1,36 @@
 //! The receiving side of the broadcast.
 //!
-//! A `PUBLISH` is answered when the running members have delivered its message, so messages that come in time are in
-//! order. Late messages come from each sender in one batch. They wait for their causes, which merges the
-//! batches in the order of publishing (causal broadcast, PROTOCOL R109).
+//! A `PUBLISH` is answered when the running members have delivered its message, so bursts that come in time are in
+//! order. Late bursts come from each sender in one batch. They wait for their causes, which merges the
+//! batches in the order of publishing (causal broadcast, PROTOCOL R109). A node's own bursts take the same path.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 
-use super::{KEPT_BYTES_MAX, MessageCause, NumberedMessage, Probe, Receipt};
+use super::{Burst, BurstMessages, KEPT_BYTES_MAX, MessageCause, Probe, Publisher, Receipt};
 
-/// How long late messages wait for their causes, whose node may have died. After a split the links come back one
+/// How long late bursts wait for their causes, whose node may have died. After a split the links come back one
 /// by one, up to three seconds apart.
 pub(super) const HELD_FOR: Duration = Duration::from_secs(4);
 
-/// Most memory of the messages that wait for their causes: all that four senders can have kept.
+/// Most memory of the bursts that wait for their causes: all that four senders can have kept.
 const HELD_BYTES_MAX: usize = 4 * KEPT_BYTES_MAX;
 
-/// The capacity that the queue of ready messages keeps: the messages of a full frame.
+/// The capacity that the queue of ready bursts keeps: the short bursts of a full frame.
 const ROOM_KEPT: usize = 1_024;
 
 /// What the subscribers of this node must be told next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReadyMessage {
-    /// A message that a client of another node has published.
+pub enum ReadyBurst {
+    /// What clients have published.
     Published {
-        /// The channel.
-        channel: Bytes,
-        /// The payload.
-        payload: Bytes,
-        /// How long ago the message was published, at least. Later subscriptions do not get it.
+        /// The messages, in their order.
+        messages: BurstMessages,
+        /// How long ago the messages were published, at least. Later subscriptions do not get them.
         age: Duration,
     },
     /// This node will never get some messages.
@@ -44,37 +42,36 @@ pub enum ReadyMessage {
     },
 }
 
-/// The messages of the other nodes, from their arrival until the subscribers get them.
+/// The bursts of all nodes, from their arrival until the subscribers get them.
 #[derive(Debug)]
 pub struct Inboxes {
     me: NodeId,
-    inboxes: BTreeMap<NodeId, Inbox>,
-    /// The memory of the messages that wait for their causes, and when they stop waiting.
+    /// At most two for each node: those of its present process and of the former one.
+    inboxes: BTreeMap<Publisher, Inbox>,
+    /// The memory of the bursts that wait for their causes, and when they stop waiting.
     held_bytes: usize,
     held_until: Option<Instant>,
     /// In the order of delivery. Bounded, because the task that adds entries takes them out before it reads on.
-    ready: VecDeque<ReadyMessage>,
-    /// How many ready messages were taken so far.
+    ready: VecDeque<ReadyBurst>,
+    /// How many ready bursts were taken so far.
     taken: usize,
 }
 
-/// The messages of one other node.
+/// The bursts of one publisher.
 #[derive(Debug, Default)]
 struct Inbox {
-    generation: u64,
-    /// The number of the next message to accept.
+    /// The number of the next burst to accept.
     expected: u64,
-    /// What `expected` was when a message of this node last named the sender as a cause.
+    /// What `expected` was when a burst of this node last named the publisher as a cause.
     named: u64,
-    /// The messages just below `expected` that are not ready, each with the time of its arrival.
-    held: VecDeque<(NumberedMessage, Instant)>,
+    /// The bursts just below `expected` that are not ready, each with the time of its arrival.
+    held: VecDeque<(Arc<Burst>, Instant)>,
 }
 
 impl Inbox {
-    /// Whether the sender's messages up to a cause are ready, or will never come.
-    fn has_passed(&self, cause: &MessageCause) -> bool {
-        let ready_count = self.expected - self.held.len() as u64;
-        (self.generation, ready_count) >= (cause.generation, cause.count)
+    /// How many bursts are ready, or will never come.
+    fn passed(&self) -> u64 {
+        self.expected - self.held.len() as u64
     }
 }
 
@@ -91,114 +88,128 @@ impl Inboxes {
         }
     }
 
-    /// The inbox for a process. A node handles no message of a peer's former stream after those of its new
-    /// one, so another generation is a later one.
-    fn of(&mut self, now: Instant, sender: NodeId, generation: u64) -> &mut Inbox {
-        if self
-            .inboxes
-            .get(&sender)
-            .is_some_and(|of| of.generation != generation)
-        {
-            self.release_all_of(now, sender);
-            self.inboxes.remove(&sender);
-        }
-        self.inboxes.entry(sender).or_insert_with(|| Inbox {
-            generation,
-            ..Inbox::default()
-        })
+    /// The processes of a node that have an inbox, the oldest first.
+    fn processes_of(&self, node: NodeId) -> impl DoubleEndedIterator<Item = Publisher> {
+        let [first, last] = [0, u64::MAX].map(|generation| Publisher { node, generation });
+        (self.inboxes.range(first..=last)).map(|(publisher, _)| *publisher)
     }
 
-    /// The causes of this node's next message: what has arrived since its last message, which names the rest.
+    /// The inbox of a publisher. A new inbox replaces the oldest of its node.
+    fn of(&mut self, now: Instant, publisher: Publisher) -> &mut Inbox {
+        let is_new = !self.inboxes.contains_key(&publisher);
+        let oldest = is_new.then(|| self.processes_of(publisher.node).nth_back(1));
+        if let Some(oldest) = oldest.flatten() {
+            self.release_all_of(now, oldest);
+            self.inboxes.remove(&oldest);
+        }
+        self.inboxes.entry(publisher).or_default()
+    }
+
+    /// The causes of this node's next burst: the bursts that have arrived since its previous burst. The earlier
+    /// causes need no repetition, because a node's bursts are delivered in their order.
     pub fn take_causes(&mut self) -> Vec<MessageCause> {
-        let changed = (self.inboxes.iter_mut()).filter(|(_, inbox)| inbox.named != inbox.expected);
-        Vec::from_iter(changed.map(|(&sender, inbox)| {
+        let changed = (self.inboxes.iter_mut()).filter(|(publisher, inbox)| {
+            publisher.node != self.me && inbox.named != inbox.expected
+        });
+        Vec::from_iter(changed.map(|(publisher, inbox)| {
             inbox.named = inbox.expected;
             MessageCause {
-                sender,
-                generation: inbox.generation,
+                sender: publisher.node,
+                generation: publisher.generation,
                 count: inbox.expected,
             }
         }))
     }
 
-    /// Takes a message if it is the next one of its sender. On a node that `was_held_up` by a stall, every
-    /// message counts as late.
-    pub fn accept(
-        &mut self,
-        now: Instant,
-        from: NodeId,
-        message: NumberedMessage,
-        was_held_up: bool,
-    ) {
-        let inbox = self.of(now, from, message.generation);
-        if message.number != inbox.expected {
+    /// Takes a burst if it is the next one of its publisher. On a node that `was_held_up` by a stall, every
+    /// burst counts as late.
+    pub fn accept(&mut self, now: Instant, burst: Arc<Burst>, was_held_up: bool) {
+        // A burst that is in time must not overtake the late ones.
+        let is_late = !burst.age.is_zero() || was_held_up || self.held_until.is_some();
+        let inbox = self.of(now, burst.publisher);
+        if burst.number != inbox.expected {
             return;
         }
         inbox.expected = inbox.expected.saturating_add(1);
-        // A message that is in time must not overtake the late ones.
-        if message.age.is_zero() && !was_held_up && self.held_until.is_none() {
-            return self.ready.push_back(ready(message, Duration::ZERO));
+        if !is_late {
+            return self.make_ready(Arc::clone(&burst.messages), Duration::ZERO);
         }
-        self.held_bytes += message.bytes();
+        let bytes = burst.bytes();
+        inbox.held.push_back((burst, now));
+        self.held_bytes += bytes;
         self.held_until.get_or_insert(now + HELD_FOR);
-        (self.of(now, from, message.generation).held).push_back((message, now));
         self.release_due(now);
     }
 
-    /// Takes a message without a number, which waits for nothing.
-    pub fn accept_unnumbered(&mut self, channel: Bytes, payload: Bytes) {
-        let age = Duration::ZERO;
-        (self.ready).push_back(ReadyMessage::Published {
-            channel,
-            payload,
-            age,
-        });
+    /// Queues messages of this age for the subscribers, without any wait.
+    pub fn make_ready(&mut self, messages: BurstMessages, age: Duration) {
+        self.ready
+            .push_back(ReadyBurst::Published { messages, age });
     }
 
-    /// Answers a probe, and skips the messages that the sender cannot repeat.
-    pub fn answer(&mut self, now: Instant, sender: NodeId, probe: &Probe) -> Receipt {
-        let known = self.of(now, sender, probe.generation).expected;
-        if known < probe.first {
-            self.release_all_of(now, sender);
-            (self.ready).extend(
-                probe
-                    .dropped_age
-                    .map(|age| ReadyMessage::Gap { sender, age }),
-            );
-            self.of(now, sender, probe.generation).expected = probe.first;
-            self.release_due(now);
-        }
-        let expected = known.max(probe.first);
+    /// Answers a probe, and skips the bursts that the sender cannot repeat.
+    pub fn answer(&mut self, now: Instant, node: NodeId, probe: &Probe) -> Receipt {
+        let generation = probe.generation;
+        let publisher = Publisher { node, generation };
+        let expected = self.skip_to(now, publisher, probe.first, probe.dropped_age);
         Receipt {
-            generation: probe.generation,
+            generation,
             round: probe.round,
             expected,
             is_behind: expected < probe.next,
         }
     }
 
-    /// Whether a sender has a held message whose causes are all ready.
-    fn is_free(&self, inbox: &Inbox) -> bool {
-        let is_ready = |cause: &MessageCause| {
-            let sender = self.inboxes.get(&cause.sender);
-            cause.sender == self.me || sender.is_some_and(|inbox| inbox.has_passed(cause))
-        };
-        (inbox.held.front()).is_some_and(|(message, _)| message.causes.iter().all(is_ready))
+    /// Gives up the bursts below `first` that have not come, and reports a gap if `lost_age` is the age of such a
+    /// burst. Returns the number of the next burst to accept.
+    fn skip_to(
+        &mut self,
+        now: Instant,
+        publisher: Publisher,
+        first: u64,
+        lost_age: Option<Duration>,
+    ) -> u64 {
+        let expected = self.of(now, publisher).expected;
+        if expected < first {
+            let sender = publisher.node;
+            self.release_all_of(now, publisher);
+            (self.ready).extend(lost_age.map(|age| ReadyBurst::Gap { sender, age }));
+            self.of(now, publisher).expected = first;
+            self.release_due(now);
+        }
+        expected.max(first)
     }
 
-    /// Makes the messages ready whose causes are ready, and all messages if they have waited long enough.
+    /// Whether the bursts of a cause are ready, or will never come.
+    fn has_passed(&self, cause: &MessageCause) -> bool {
+        let (publisher, mut known) = (cause.publisher(), self.processes_of(cause.sender));
+        match self.inboxes.get(&publisher) {
+            Some(inbox) => inbox.passed() >= cause.count,
+            None => cause.sender == self.me || known.any(|process| process > publisher),
+        }
+    }
+
+    /// The publisher of a held burst whose causes are all ready.
+    fn next_free(&self) -> Option<Publisher> {
+        let mut firsts = self.first_held();
+        let free = firsts.find(|burst| burst.causes.iter().all(|cause| self.has_passed(cause)));
+        free.map(|burst| burst.publisher)
+    }
+
+    /// The first held burst of each publisher.
+    fn first_held(&self) -> impl Iterator<Item = &Burst> {
+        (self.inboxes.values()).filter_map(|inbox| Some(&*inbox.held.front()?.0))
+    }
+
+    /// Makes the bursts ready whose causes are ready, and all bursts if they have waited long enough.
     pub fn release_due(&mut self, now: Instant) {
         let Some(until) = self.held_until else {
             return;
         };
         let is_over = until <= now || self.held_bytes > HELD_BYTES_MAX;
-        let first = |of: &Self, holds: &dyn Fn(&Inbox) -> bool| {
-            (of.inboxes.iter()).find_map(|(sender, inbox)| holds(inbox).then_some(*sender))
-        };
-        while let Some(sender) = first(self, &|inbox| self.is_free(inbox))
-            .or_else(|| first(self, &|inbox| is_over && !inbox.held.is_empty()))
-        {
-            self.release_first(now, sender);
+        let overdue = |of: &Self| Some(of.first_held().next().filter(|_| is_over)?.publisher);
+        while let Some(publisher) = self.next_free().or_else(|| overdue(self)) {
+            self.release_first(now, publisher);
         }
     }
 
@@ -207,34 +218,35 @@ impl Inboxes {
         self.held_until
     }
 
-    /// Makes the first held message of a sender ready. Returns whether there was one.
-    fn release_first(&mut self, now: Instant, sender: NodeId) -> bool {
-        let Some(inbox) = self.inboxes.get_mut(&sender) else {
+    /// Makes the first held burst of a publisher ready. Returns whether there was one.
+    fn release_first(&mut self, now: Instant, publisher: Publisher) -> bool {
+        let Some(inbox) = self.inboxes.get_mut(&publisher) else {
             return false;
         };
-        let Some((message, arrived)) = inbox.held.pop_front() else {
+        let Some((burst, arrived)) = inbox.held.pop_front() else {
             return false;
         };
         if inbox.held.is_empty() {
             inbox.held = VecDeque::new();
         }
-        self.held_bytes -= message.bytes();
+        self.held_bytes -= burst.bytes();
         self.held_until.take_if(|_| self.held_bytes == 0);
-        self.ready.push_back(ready(message, now.since(arrived)));
+        let age = burst.age.saturating_add(now.since(arrived));
+        self.make_ready(Arc::clone(&burst.messages), age);
         true
     }
 
-    fn release_all_of(&mut self, now: Instant, sender: NodeId) {
-        while self.release_first(now, sender) {}
+    fn release_all_of(&mut self, now: Instant, publisher: Publisher) {
+        while self.release_first(now, publisher) {}
     }
 
-    /// How many messages have become ready so far.
+    /// How many bursts have become ready so far.
     pub fn ready_count(&self) -> usize {
         self.taken + self.ready.len()
     }
 
-    /// Takes what is left of the first `count` messages that have become ready, in their order.
-    pub fn take_ready(&mut self, count: usize) -> Vec<ReadyMessage> {
+    /// Takes what is left of the first `count` bursts that have become ready, in their order.
+    pub fn take_ready(&mut self, count: usize) -> Vec<ReadyBurst> {
         let left = count.saturating_sub(self.taken).min(self.ready.len());
         self.taken += left;
         let taken = Vec::from_iter(self.ready.drain(..left));
@@ -242,13 +254,5 @@ impl Inboxes {
             self.ready.shrink_to(ROOM_KEPT);
         }
         taken
-    }
-}
-
-fn ready(message: NumberedMessage, waited: Duration) -> ReadyMessage {
-    ReadyMessage::Published {
-        channel: message.channel,
-        payload: message.payload,
-        age: message.age.saturating_add(waited),
     }
 }

@@ -1,6 +1,6 @@
 //! Reliable broadcast of published messages (PROTOCOL R103).
 //!
-//! A node numbers its messages, sends each to all reachable members at once, and keeps it in its
+//! A node sends its messages in numbered [`Burst`]s to all reachable members at once, and keeps each burst in its
 //! [`Outbox`]. A receiver's [`Inboxes`] accept only the next number. From time to time, and on each
 //! new stream, the sender asks with a [`Probe`] how far a member has got, and sends the rest again
 //! (go-back-N). If the outbox has had to drop a message that a member lacks, the probe reports that gap.
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::write_wait::Frontier;
 
-pub use inboxes::{Inboxes, ReadyMessage};
+pub use inboxes::{Inboxes, ReadyBurst};
 
 /// Most memory of the messages that members have not confirmed. Redis lets a subscriber fall behind
 /// by as much.
@@ -35,45 +35,93 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The members are probed at once after this many bytes of messages, so that a flood keeps little memory.
 const PROBE_BYTES: usize = 512 * 1024;
 
-/// About the memory of the dots that a message announces for one partition.
+/// About the memory of the dots that a burst announces for one partition.
 const ANNOUNCED_BYTES: usize = 256;
 
 /// A message of the broadcast.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BroadcastMessage {
-    /// What a client of the sender has published.
+    /// A burst of one message. This program sends [`Burst`](Self::Burst) instead.
     Published(Arc<NumberedMessage>),
     /// Asks which of the sender's messages the receiver has.
     Probe(Box<Probe>),
     /// The answer to a probe.
     Receipt(Receipt),
+    /// What clients of the sender have published.
+    Burst(Arc<Burst>),
 }
 
-/// A published message with its place among those of its node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NumberedMessage {
-    /// Identifies the sender's process. Each process numbers its messages from 0.
-    pub generation: u64,
-    /// The number.
-    pub number: u64,
-    /// How long before this transmission the message was published.
-    pub age: Duration,
-    /// The messages of other nodes that the sender has received since its previous message.
-    pub causes: Vec<MessageCause>,
-    /// The channel.
-    pub channel: Bytes,
-    /// The payload.
-    pub payload: Bytes,
+/// The channel and the payload of each message of a burst.
+pub type BurstMessages = Arc<[(Bytes, Bytes)]>;
+
+/// Messages that were published together, as those of a pipeline are.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Burst {
+    publisher: Publisher,
+    /// Each publisher numbers its bursts from 0.
+    number: u64,
+    /// How long before this transmission the messages were published.
+    age: Duration,
+    /// The bursts of other nodes that the publisher has received since its previous burst.
+    causes: Vec<MessageCause>,
+    messages: BurstMessages,
 }
 
-impl NumberedMessage {
-    /// About how much memory the message takes.
-    fn bytes(&self) -> usize {
-        size_of::<Self>() + size_of_val(&self.causes[..]) + self.channel.len() + self.payload.len()
+impl Burst {
+    /// The channel and the payload of each message.
+    pub fn messages(&self) -> &[(Bytes, Bytes)] {
+        &self.messages
+    }
+
+    /// About how much memory the burst takes.
+    pub fn bytes(&self) -> usize {
+        let texts = (self.messages.iter()).map(|(channel, payload)| channel.len() + payload.len());
+        let lists = size_of_val(&self.causes[..]) + size_of_val(&self.messages[..]);
+        size_of::<Self>() + lists + texts.sum::<usize>()
+    }
+
+    /// The burst as it is sent again after `time`.
+    fn older_by(&self, time: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            age: self.age.saturating_add(time),
+            ..self.clone()
+        })
     }
 }
 
-/// The first `count` messages of a process, which were published before the message that names them.
+/// One process of a node. A later process has a greater generation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Publisher {
+    node: NodeId,
+    generation: u64,
+}
+
+/// The fields of a [`Burst`] of one message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NumberedMessage {
+    generation: u64,
+    number: u64,
+    age: Duration,
+    causes: Vec<MessageCause>,
+    channel: Bytes,
+    payload: Bytes,
+}
+
+impl NumberedMessage {
+    /// The message as a burst of its sender.
+    pub fn to_burst(&self, node: NodeId) -> Arc<Burst> {
+        let generation = self.generation;
+        Arc::new(Burst {
+            publisher: Publisher { node, generation },
+            number: self.number,
+            age: self.age,
+            causes: self.causes.clone(),
+            messages: [(self.channel.clone(), self.payload.clone())].into(),
+        })
+    }
+}
+
+/// The first `count` bursts of a process, which were published before the burst that names them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageCause {
     sender: NodeId,
@@ -81,17 +129,26 @@ pub struct MessageCause {
     count: u64,
 }
 
-/// Names the messages that a receiver should have. It follows them on the link.
+impl MessageCause {
+    fn publisher(&self) -> Publisher {
+        Publisher {
+            node: self.sender,
+            generation: self.generation,
+        }
+    }
+}
+
+/// Names the bursts that a receiver should have. It follows them on the link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Probe {
     generation: u64,
-    /// How often the sender has repeated its messages for this receiver.
+    /// How often the sender has repeated its bursts for this receiver.
     round: u64,
-    /// The sender can repeat the messages from this number on.
+    /// The sender can repeat the bursts from this number on.
     first: u64,
-    /// The number of the sender's next message.
+    /// The number of the sender's next burst.
     next: u64,
-    /// The age of the message before `first`, if the sender has dropped it unconfirmed.
+    /// The age of the burst before `first`, if the sender has dropped it unconfirmed.
     dropped_age: Option<Duration>,
 }
 
@@ -100,9 +157,9 @@ pub struct Probe {
 pub struct Receipt {
     generation: u64,
     round: u64,
-    /// The number of the next message that the receiver accepts.
+    /// The number of the next burst that the receiver accepts.
     expected: u64,
-    /// Whether the receiver lacks a message that was sent before the probe.
+    /// Whether the receiver lacks a burst that was sent before the probe.
     is_behind: bool,
 }
 
@@ -111,18 +168,18 @@ pub struct Receipt {
 pub struct Transmission {
     /// The member.
     pub to: NodeId,
-    /// The writes that the repeated messages must not overtake.
+    /// The writes that the repeated bursts must not overtake.
     pub preceding: BTreeMap<PartitionId, DotSet>,
-    /// The repeated messages, if there are any, and a probe.
+    /// The repeated bursts, if there are any, and a probe.
     pub messages: Vec<BroadcastMessage>,
 }
 
-/// The messages of this node that some member has not confirmed.
+/// The bursts of this node that some member has not confirmed.
 #[derive(Debug)]
 pub struct Outbox {
-    generation: u64,
-    /// The messages up to `next`, without a gap.
-    kept: VecDeque<KeptMessage>,
+    me: Publisher,
+    /// The bursts up to `next`, without a gap.
+    kept: VecDeque<KeptBurst>,
     kept_bytes: usize,
     next: u64,
     receivers: BTreeMap<NodeId, Receiver>,
@@ -132,46 +189,43 @@ pub struct Outbox {
 }
 
 #[derive(Debug)]
-struct KeptMessage {
-    message: Arc<NumberedMessage>,
+struct KeptBurst {
+    burst: Arc<Burst>,
     published: Instant,
     preceding: Frontier,
 }
 
-impl KeptMessage {
+impl KeptBurst {
     fn bytes(&self) -> usize {
-        size_of::<Self>() + self.message.bytes() + self.preceding.len() * ANNOUNCED_BYTES
+        size_of::<Self>() + self.burst.bytes() + self.preceding.len() * ANNOUNCED_BYTES
     }
 
     fn repeat(&self, now: Instant, into: &mut Transmission) {
         for (id, dots) in &self.preceding {
             into.preceding.entry(*id).or_default().join(dots);
         }
-        let message = NumberedMessage {
-            age: now.since(self.published),
-            ..NumberedMessage::clone(&self.message)
-        };
-        (into.messages).push(BroadcastMessage::Published(Arc::new(message)));
+        let burst = self.burst.older_by(now.since(self.published));
+        into.messages.push(BroadcastMessage::Burst(burst));
     }
 }
 
 /// What the outbox knows of one member.
 #[derive(Debug, Default)]
 struct Receiver {
-    /// The member needs no message below this number.
+    /// The member needs no burst below this number.
     confirmed: u64,
     round: u64,
-    /// When the last message was published that the outbox dropped before the member confirmed it.
+    /// When the last burst was published that the outbox dropped before the member confirmed it.
     dropped: Option<Instant>,
     needs_probe: bool,
     needs_repetition: bool,
 }
 
 impl Outbox {
-    /// An empty outbox of the process with this generation.
-    pub fn new(generation: u64) -> Self {
+    /// An empty outbox of one process of a node.
+    pub fn new(node: NodeId, generation: u64) -> Self {
         Self {
-            generation,
+            me: Publisher { node, generation },
             kept: VecDeque::new(),
             kept_bytes: 0,
             next: 0,
@@ -181,12 +235,12 @@ impl Outbox {
         }
     }
 
-    /// The number of the oldest message that is kept.
+    /// The number of the oldest burst that is kept.
     fn first(&self) -> u64 {
         self.next - self.kept.len() as u64
     }
 
-    /// The state of a member. A new member is owed only the messages from now on.
+    /// The state of a member. A new member is owed only the bursts from now on.
     fn receiver(&mut self, id: NodeId) -> &mut Receiver {
         self.receivers.entry(id).or_insert(Receiver {
             confirmed: self.next,
@@ -194,31 +248,29 @@ impl Outbox {
         })
     }
 
-    /// Keeps the messages from now on for these members, and forgets all other nodes.
+    /// Keeps the bursts from now on for these members, and forgets all other nodes.
     pub fn set_members(&mut self, members: &BTreeSet<NodeId>) {
         self.receivers.retain(|id, _| members.contains(id));
         members.iter().for_each(|id| _ = self.receiver(*id));
     }
 
-    /// Numbers a message, and keeps it. The caller sends it to the members that it reaches.
+    /// Numbers a burst, and keeps it. The caller sends it to the members that it reaches.
     pub fn add(
         &mut self,
         now: Instant,
-        channel: &Bytes,
-        payload: &Bytes,
+        messages: BurstMessages,
         causes: Vec<MessageCause>,
         preceding: Frontier,
-    ) -> BroadcastMessage {
-        let message = Arc::new(NumberedMessage {
-            generation: self.generation,
+    ) -> Arc<Burst> {
+        let burst = Arc::new(Burst {
+            publisher: self.me,
             number: self.next,
             age: Duration::ZERO,
             causes,
-            channel: channel.clone(),
-            payload: payload.clone(),
+            messages,
         });
-        let kept = KeptMessage {
-            message: Arc::clone(&message),
+        let kept = KeptBurst {
+            burst: Arc::clone(&burst),
             published: now,
             preceding,
         };
@@ -230,7 +282,7 @@ impl Outbox {
         while self.kept_bytes > KEPT_BYTES_MAX {
             self.drop_oldest();
         }
-        BroadcastMessage::Published(message)
+        burst
     }
 
     /// Moves the next probes to `now` if much was added since the last ones. Returns whether it has.
@@ -248,14 +300,14 @@ impl Outbox {
         };
         self.kept_bytes -= oldest.bytes();
         for receiver in self.receivers.values_mut() {
-            if receiver.confirmed <= oldest.message.number {
+            if receiver.confirmed <= oldest.burst.number {
                 receiver.dropped = Some(oldest.published);
             }
         }
     }
 
     /// Notes that a stream to or from a member is new. Returns whether a [transmission](Self::take_due)
-    /// is due: the former stream may have lost messages, and a new process does not know the next number.
+    /// is due: the former stream may have lost bursts, and a new process does not know the next number.
     pub fn note_relinked(&mut self, id: NodeId) -> bool {
         let has_published = self.next > 0;
         self.receiver(id).needs_probe |= has_published;
@@ -264,9 +316,9 @@ impl Outbox {
 
     /// Notes the answer to a probe. Returns whether a [transmission](Self::take_due) is due.
     pub fn note_receipt(&mut self, from: NodeId, receipt: Receipt) -> bool {
-        let (first, next) = (self.first(), self.next);
+        let (generation, first, next) = (self.me.generation, self.first(), self.next);
         let receiver = self.receivers.get_mut(&from);
-        let Some(receiver) = receiver.filter(|_| receipt.generation == self.generation) else {
+        let Some(receiver) = receiver.filter(|_| receipt.generation == generation) else {
             return false;
         };
         receiver.confirmed = receipt.expected.clamp(receiver.confirmed, next);
@@ -281,7 +333,7 @@ impl Outbox {
         self.probe_at
     }
 
-    /// Drops the messages that are confirmed or too old. Returns whether a [transmission](Self::take_due) is due.
+    /// Drops the bursts that are confirmed or too old. Returns whether a [transmission](Self::take_due) is due.
     pub fn handle_timeout(&mut self, now: Instant, is_reachable: impl Fn(&NodeId) -> bool) -> bool {
         if self.probe_at.take_if(|due| *due <= now).is_none() {
             return false;
@@ -289,7 +341,7 @@ impl Outbox {
         self.unprobed_bytes = 0;
         let needed = self.receivers.values().map(|of| of.confirmed).min();
         while let Some(oldest) = self.kept.front()
-            && (needed.is_none_or(|needed| oldest.message.number < needed)
+            && (needed.is_none_or(|needed| oldest.burst.number < needed)
                 || now.since(oldest.published) > KEPT_FOR)
         {
             self.drop_oldest();
@@ -305,7 +357,7 @@ impl Outbox {
     }
 
     /// The repetitions and probes for the members that can be reached. The caller must have sent all
-    /// [added](Self::add) messages, and must send these before it adds another.
+    /// [added](Self::add) bursts, and must send these before it adds another.
     pub fn take_due(
         &mut self,
         now: Instant,
@@ -324,7 +376,7 @@ impl Outbox {
             };
             let probe = |round, next| {
                 BroadcastMessage::Probe(Box::new(Probe {
-                    generation: self.generation,
+                    generation: self.me.generation,
                     round,
                     first,
                     next,
@@ -358,7 +410,7 @@ mod tests {
     const MEMBER: NodeId = NodeId(2);
 
     fn outbox(generation: u64) -> Outbox {
-        let mut outbox = Outbox::new(generation);
+        let mut outbox = Outbox::new(SENDER, generation);
         outbox.set_members(&[MEMBER].into());
         outbox
     }
@@ -366,12 +418,16 @@ mod tests {
     /// The numbers that the ready messages have as their channels; none for a gap.
     fn take_numbers(inboxes: &mut Inboxes) -> Vec<Option<u64>> {
         let ready = inboxes.take_ready(usize::MAX).into_iter();
-        Vec::from_iter(ready.map(|ready| match ready {
-            ReadyMessage::Published { channel, .. } => {
-                Some(str::from_utf8(&channel).unwrap().parse().unwrap())
-            }
-            ReadyMessage::Gap { .. } => None,
+        let number = |(channel, _): &(Bytes, Bytes)| str::from_utf8(channel).unwrap().parse().ok();
+        Vec::from_iter(ready.flat_map(|ready| match ready {
+            ReadyBurst::Published { messages, .. } => messages.iter().map(number).collect(),
+            ReadyBurst::Gap { .. } => vec![None],
         }))
+    }
+
+    /// One message whose channel is a number.
+    fn numbered(number: u64, payload: &Bytes) -> BurstMessages {
+        [(number.to_string().into(), payload.clone())].into()
     }
 
     /// An outbox and one member, with the messages that are on their way between the two.
@@ -398,16 +454,16 @@ mod tests {
         }
 
         fn publish(&mut self, payload: &Bytes) {
-            let channel = self.outbox.next.to_string().into();
-            let message = (self.outbox).add(self.now, &channel, payload, Vec::new(), Vec::new());
-            self.under_way.push_back(message);
+            let messages = numbered(self.outbox.next, payload);
+            let burst = (self.outbox).add(self.now, messages, Vec::new(), Vec::new());
+            self.under_way.push_back(BroadcastMessage::Burst(burst));
         }
 
         fn transmit(&mut self) {
             let due = self.outbox.take_due(self.now, |_| true);
             let messages = due.into_iter().flat_map(|due| due.messages);
             self.under_way.extend(messages.inspect(|message| {
-                self.repeated += usize::from(matches!(message, BroadcastMessage::Published(_)));
+                self.repeated += usize::from(matches!(message, BroadcastMessage::Burst(_)));
             }));
         }
 
@@ -420,9 +476,8 @@ mod tests {
 
         fn receive(&mut self, message: BroadcastMessage) {
             match message {
-                BroadcastMessage::Published(message) => {
-                    (self.inboxes).accept(self.now, SENDER, Arc::unwrap_or_clone(message), false);
-                }
+                BroadcastMessage::Published(_) => unreachable!(),
+                BroadcastMessage::Burst(burst) => self.inboxes.accept(self.now, burst, false),
                 BroadcastMessage::Probe(probe) => {
                     let receipt = self.inboxes.answer(self.now, SENDER, &probe);
                     self.under_way.push_back(BroadcastMessage::Receipt(receipt));
@@ -551,30 +606,17 @@ mod tests {
 
     const PUBLISHERS: [NodeId; 3] = [NodeId(3), NodeId(4), NodeId(5)];
 
-    /// The messages of each publisher, when a client has published 0 to 99 through them at random.
-    fn published_in_turn(rng: &mut SmallRng) -> [VecDeque<NumberedMessage>; 3] {
-        let mut nodes = PUBLISHERS.map(|id| (outbox(7), Inboxes::new(id), VecDeque::new()));
+    /// The bursts of each publisher, when a client has published 0 to 99 through them at random.
+    fn published_in_turn(rng: &mut SmallRng) -> [VecDeque<Arc<Burst>>; 3] {
+        let mut nodes =
+            PUBLISHERS.map(|id| (Outbox::new(id, 7), Inboxes::new(id), VecDeque::new()));
         for number in 0..100 {
-            let (at, channel) = (rng.random_range(0..3), number.to_string().into());
-            let (outbox, inboxes, sent) = &mut nodes[at];
-            let message = outbox.add(
-                Instant::ZERO,
-                &channel,
-                &channel,
-                inboxes.take_causes(),
-                Vec::new(),
-            );
-            let BroadcastMessage::Published(message) = message else {
-                unreachable!()
-            };
-            sent.push_back(NumberedMessage::clone(&message));
-            for other in (0..3).filter(|other| *other != at) {
-                (nodes[other].1).accept(
-                    Instant::ZERO,
-                    PUBLISHERS[at],
-                    NumberedMessage::clone(&message),
-                    false,
-                );
+            let (outbox, inboxes, sent) = &mut nodes[rng.random_range(0..3)];
+            let (messages, causes) = (numbered(number, &Bytes::new()), inboxes.take_causes());
+            let burst = outbox.add(Instant::ZERO, messages, causes, Vec::new());
+            sent.push_back(Arc::clone(&burst));
+            for (_, inboxes, _) in &mut nodes {
+                inboxes.accept(Instant::ZERO, Arc::clone(&burst), false);
             }
         }
         nodes.map(|(.., sent)| sent)
@@ -587,8 +629,8 @@ mod tests {
             let mut sent = published_in_turn(&mut rng);
             while sent.iter().any(|of| !of.is_empty()) {
                 let (at, count) = (rng.random_range(0..3), rng.random_range(1..40));
-                for message in std::iter::from_fn(|| sent[at].pop_front()).take(count) {
-                    inboxes.accept(Instant::ZERO, PUBLISHERS[at], message, true);
+                for burst in std::iter::from_fn(|| sent[at].pop_front()).take(count) {
+                    inboxes.accept(Instant::ZERO, burst, true);
                 }
             }
             assert_eq!(
@@ -606,13 +648,8 @@ mod tests {
             let mut inboxes = Inboxes::new(MEMBER);
             let [sent, ..] = published_in_turn(&mut SmallRng::seed_from_u64(1));
             let count = sent.len();
-            for message in sent {
-                inboxes.accept(
-                    Instant::ZERO,
-                    PUBLISHERS[0],
-                    NumberedMessage { age, ..message },
-                    false,
-                );
+            for burst in sent {
+                inboxes.accept(Instant::ZERO, burst.older_by(age), false);
             }
             assert_eq!(inboxes.ready_count() == count, age.is_zero());
             inboxes.release_due(Instant::ZERO + inboxes::HELD_FOR);

@@ -1,6 +1,7 @@
 //! The data plane: calls the node's data at the present time, and carries out the effects. They are
 //! messages, replies and notes, and run in their order after the data's locks are released.
 
+pub(crate) mod burst;
 pub(crate) mod commits;
 mod fsync;
 mod notes;
@@ -17,7 +18,7 @@ use netdb_core::machine::Now;
 use netdb_core::object::key_of;
 use netdb_core::placement::PartitionId;
 use netdb_node::long_traffic::LongTraffic;
-use netdb_node::replication::{PeerMessage, ReadyMessage, Reply, Request};
+use netdb_node::replication::{BurstMessages, PeerMessage, ReadyBurst, Reply, Request};
 use netdb_node::request::ConsistencyLevel;
 use netdb_node::{Ahead, Effect, Node};
 use parking_lot::{Mutex, RwLock};
@@ -38,6 +39,7 @@ use crate::system::clock::TimeSource;
 use crate::system::limiter::Limiter;
 use crate::transport::links::Links;
 use crate::transport::queue::{LONG_BYTES, room_after, weight};
+use burst::OpenBurst;
 use commits::WholeCommits;
 use fsync::FsyncNow;
 use notes::{GATHERED_FOR, GroupNews};
@@ -61,7 +63,7 @@ pub(crate) struct DataPlane {
     messages: Arc<Messages>,
     /// Held while published messages are numbered and queued, so that the links get them in that order.
     sending: Mutex<()>,
-    /// Held while messages of other nodes are passed to the listeners, so that these get them in their order.
+    /// Held while messages are passed to the listeners, so that these get them in their order.
     delivering: Mutex<()>,
     surveys: Arc<Surveys>,
     members: Arc<Members>,
@@ -183,6 +185,7 @@ impl DataPlane {
                 Effect::Send { .. }
                     | Effect::Queued
                     | Effect::Decide
+                    | Effect::Deliver(_)
                     | Effect::FsyncNow
                     | Effect::TakeIn
             );
@@ -210,7 +213,7 @@ impl DataPlane {
                 Effect::Queued => {}
                 Effect::Resume(id) => self.resume(id),
                 Effect::Decide => self.decide.notify_one(),
-                Effect::Publish(messages) => self.publish_all(&messages),
+                Effect::Publish(messages) => self.publish_all(messages),
                 Effect::FsyncNow => self.fsync_now.notify_one(),
                 Effect::Run { turn, program } => self.begin_turn(turn, program),
                 Effect::TakeIn => self.take_in.notify_one(),
@@ -220,7 +223,7 @@ impl DataPlane {
                     self.act(|now, effects| self.node.announcer().transmit(now, effects));
                 }
                 Effect::Expired { key, lapse } => {
-                    self.publish_all(&self.messages.of_expired(&key, lapse));
+                    self.publish_all(self.messages.of_expired(&key, lapse));
                 }
                 Effect::Survey { from, message } => self.surveys.receive(from, message),
                 Effect::Note(note) => self.note(note),
@@ -273,27 +276,30 @@ impl DataPlane {
         }
     }
 
-    /// Publishes to every subscriber in the cluster. Returns how many subscribers this node has.
-    pub(crate) fn publish(&self, channel: &Bytes, payload: &Bytes) -> usize {
-        let told = self.messages.tell(channel, payload, Duration::ZERO);
+    /// Publishes to every subscriber in the cluster.
+    pub(crate) fn publish(&self, messages: BurstMessages) {
         let (now, mut effects) = (self.clock.now(), Vec::new());
-        let _sending = self.sending.lock();
-        (self.node.announcer()).publish(now, channel, payload, &mut effects);
+        let sending = self.sending.lock();
+        (self.node.announcer()).publish(now, messages, &mut effects);
+        // Other publishers need not wait while the subscribers here get the messages.
+        let delivery = effects.pop_if(|last| matches!(last, Effect::Deliver(_)));
         self.execute(effects);
-        told
+        drop(sending);
+        self.execute(delivery);
     }
 
-    /// Passes the next messages of other nodes to the listeners.
+    /// An empty burst of published messages.
+    pub(crate) fn open_burst(&self) -> OpenBurst<'_> {
+        OpenBurst::new(self, &self.messages)
+    }
+
+    /// Passes the next bursts to the listeners.
     fn deliver(&self, count: usize) {
         let _delivering = self.delivering.lock();
         for ready in self.node.announcer().take_ready(count) {
             match ready {
-                ReadyMessage::Published {
-                    channel,
-                    payload,
-                    age,
-                } => _ = self.messages.tell(&channel, &payload, age),
-                ReadyMessage::Gap { sender, age } => {
+                ReadyBurst::Published { messages, age } => self.messages.tell(&messages, age),
+                ReadyBurst::Gap { sender, age } => {
                     self.tell_of_gap(sender);
                     self.messages.tell_gap(age);
                 }
@@ -301,9 +307,10 @@ impl DataPlane {
         }
     }
 
-    fn publish_all(&self, messages: &[(Bytes, Bytes)]) {
+    fn publish_all(&self, messages: Vec<(Bytes, Bytes)>) {
+        let mut burst = self.open_burst();
         for (channel, payload) in messages {
-            self.publish(channel, payload);
+            burst.push(channel, payload);
         }
     }
 

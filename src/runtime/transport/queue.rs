@@ -232,9 +232,7 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Forward(forward) => forward.request.bytes(),
         PeerMessage::Ran(_, reply) | PeerMessage::RanFor(.., reply) => reply.bytes(),
         PeerMessage::Forwarded(_, reply) => reply.as_ref().map_or(0, |reply| reply.bytes()),
-        PeerMessage::Broadcast(BroadcastMessage::Published(message)) => {
-            message.channel.len().saturating_add(message.payload.len())
-        }
+        PeerMessage::Broadcast(BroadcastMessage::Burst(burst)) => burst.bytes(),
         PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Group(message) => message.bytes(),
@@ -258,17 +256,17 @@ fn rows_weight(rows: &[(Bytes, Row)]) -> usize {
 
 #[cfg(test)]
 pub(super) mod tests {
+    use netdb_core::clock::NodeId;
+    use netdb_core::machine::Instant;
     use netdb_core::placement::PartitionId;
-    use netdb_node::replication::{NumberedMessage, PartitionHash, Reply};
+    use netdb_node::replication::{Outbox, PartitionHash, Reply};
 
     use super::*;
 
     pub(crate) fn published(bytes: usize) -> PeerMessage {
-        let message = NumberedMessage {
-            payload: vec![0; bytes].into(),
-            ..NumberedMessage::default()
-        };
-        PeerMessage::Broadcast(BroadcastMessage::Published(message.into()))
+        let messages = [(Bytes::new(), vec![0; bytes].into())].into();
+        let burst = Outbox::new(NodeId(1), 1).add(Instant::ZERO, messages, Vec::new(), Vec::new());
+        PeerMessage::Broadcast(BroadcastMessage::Burst(burst))
     }
 
     fn taken(queue: &PeerQueue) -> VecDeque<PeerMessage> {

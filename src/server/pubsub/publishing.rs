@@ -9,7 +9,7 @@ use std::sync::Weak;
 use bytes::Bytes;
 use netdb_node::request::RequestError;
 use netdb_resp::Value;
-use netdb_runtime::{Handle, Patience};
+use netdb_runtime::{Handle, Listener, OpenBurst, Patience};
 
 use super::audience::{PendingAudience, receivers};
 use super::keyspace_events::Events;
@@ -32,19 +32,25 @@ pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: Bytes) -> Out
     }
     let is_atomic = session.is_scripted || session.transaction.is_running();
     if is_atomic || !session.causal_session.has_pending_write() {
-        return send(
-            context.node,
-            &mut session.pending_audience,
-            &channel,
-            &payload,
-            asks,
-        );
+        let (burst, last) = (&mut context.burst, &mut session.pending_audience);
+        let outcome = send(context.node, burst, last, channel, payload, asks);
+        // A client that listens gets its own message before the reply.
+        if is_atomic || session.subscriptions.mailbox().is_some() {
+            burst.send();
+        }
+        return outcome;
     }
     let node = context.node.clone();
     let work = async move {
-        send(&node, &mut Weak::new(), &channel, &payload, asks)
-            .settled()
-            .await
+        let outcome = send(
+            &node,
+            &mut node.open_burst(),
+            &mut Weak::new(),
+            channel,
+            payload,
+            asks,
+        );
+        outcome.settled().await
     };
     Outcome::Later(Box::pin(work), Wait::Writes)
 }
@@ -84,20 +90,22 @@ fn is_silent(context: &Context<'_>, command: &[Bytes]) -> bool {
     !has_events && row.is_some_and(|row| matches!(row.body, Some(Body::InBatch(_))))
 }
 
-/// Sends a message now. `last` is the survey that the message may share.
+/// Adds a message to a burst, which must leave before the outcome is awaited. `last` is the survey that the
+/// message may share.
 fn send(
     node: &Handle,
+    burst: &mut OpenBurst<'_>,
     last: &mut Weak<PendingAudience>,
-    channel: &Bytes,
-    payload: &Bytes,
+    channel: Bytes,
+    payload: Bytes,
     asks: bool,
 ) -> Outcome {
     // A stopping node refuses writes, and the message may tell of an earlier write of its pipeline.
     if node.lifecycle().is_stopping() {
         return Outcome::Known(Err(RequestError::ShuttingDown.into()));
     }
-    let pending = asks.then(|| PendingAudience::ask(node, last, channel));
-    let here = node.publish(channel, payload);
+    let pending = asks.then(|| PendingAudience::ask(node, last, &channel));
+    let here = burst.push(channel, payload);
     match pending.flatten() {
         None => reply(here, 0).into(),
         Some(pending) => Outcome::later(Wait::Replies, async move {

@@ -219,15 +219,6 @@ impl Subscribers {
         table.of(kind).keys().filter(is_asked).cloned().collect()
     }
 
-    /// To how many subscriptions a message would be [delivered](Listener::deliver) now.
-    pub(crate) fn receivers(&self, channel: &Bytes) -> usize {
-        let table = self.table.read();
-        table
-            .groups_for(channel)
-            .map(|(_, group)| group.len())
-            .sum()
-    }
-
     /// Calls `visit` with the kind, name and client of every subscription.
     pub(crate) fn for_each(&self, mut visit: impl FnMut(SubscriptionKind, &Bytes, u64)) {
         let table = self.table.read();
@@ -265,13 +256,21 @@ impl Subscribers {
 }
 
 impl Listener for Subscribers {
+    fn receivers(&self, channel: &Bytes) -> usize {
+        let table = self.table.read();
+        table
+            .groups_for(channel)
+            .map(|(_, group)| group.len())
+            .sum()
+    }
+
     /// A client with several matching subscriptions gets the message once for each.
-    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) -> usize {
+    fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration) {
         let table = self.table.read();
         let mut groups = table.groups_for(channel).peekable();
         // Any group that is found has a subscriber: empty groups are removed.
         if groups.peek().is_none() {
-            return 0;
+            return;
         }
         let message = Publication::new(channel, payload, &self.client_memory);
         if message.is_long() {
@@ -280,17 +279,15 @@ impl Listener for Subscribers {
                 *longest = Arc::downgrade(&message);
             }
         }
-        let mut delivered = 0;
         for (pattern, group) in groups {
             for (mailbox, _) in group.values().filter(|(_, since)| since.precedes(age)) {
                 let delivery = Delivery::of(&message, pattern.cloned(), &self.client_memory);
-                delivered += usize::from(mailbox.put(delivery));
+                mailbox.put(delivery);
             }
         }
         drop(message);
         drop(table);
         self.relieve();
-        delivered
     }
 
     /// Disconnects the subscribers, because the Redis protocol has no other way to report lost messages.
@@ -323,10 +320,10 @@ mod tests {
             );
         }
         for _ in 0..500 {
-            assert_eq!(all.deliver(&channel, &payload, Duration::ZERO), 100);
+            all.deliver(&channel, &payload, Duration::ZERO);
             mailboxes[1..]
                 .iter()
-                .for_each(|mailbox| drop(mailbox.take_all()));
+                .for_each(|mailbox| assert_eq!(mailbox.take_all().len(), 1));
         }
         assert_eq!(mailboxes[0].take_all().len(), 500);
     }
@@ -343,7 +340,10 @@ mod tests {
         );
         let (before, after) = (Duration::from_secs(3_600), Duration::from_millis(1));
         std::thread::sleep(2 * after);
-        let delivered = [before, after].map(|age| all.deliver(&channel, &channel, age));
+        let delivered = [before, after].map(|age| {
+            all.deliver(&channel, &channel, age);
+            mailbox.take_all().len()
+        });
         assert_eq!(delivered, [0, 1]);
         all.note_gap(before);
         assert_eq!(mailbox.loss(), None);

@@ -175,10 +175,15 @@ mod tests {
             (one.count(), all.count(SubscriptionKind::Channel, b"a")),
             (2, 2)
         );
-        assert_eq!(all.deliver(&"a".into(), &"x".into(), Duration::ZERO), 4);
+        let mailboxes = [&one, &two].map(|client| Arc::clone(client.mailbox().unwrap()));
+        let deliver = || {
+            all.deliver(&"a".into(), &"x".into(), Duration::ZERO);
+            mailboxes.each_ref().map(|mailbox| mailbox.take_all().len())
+        };
+        assert_eq!(deliver(), [2, 2]);
         one.remove(SubscriptionKind::Channel, &"a".into());
         one.remove(SubscriptionKind::Channel, &"a".into());
-        assert_eq!(all.deliver(&"a".into(), &"x".into(), Duration::ZERO), 3);
+        assert_eq!(deliver(), [1, 2]);
         drop(two);
         assert_eq!(
             (
@@ -262,7 +267,8 @@ mod tests {
             }
         }
         for _ in 0..6 {
-            assert_eq!(all.deliver(&channels[0], &payload, Duration::ZERO), 1);
+            assert_eq!(clients[0].mailbox().unwrap().loss(), None);
+            all.deliver(&channels[0], &payload, Duration::ZERO);
         }
         let overrun = clients
             .iter()
@@ -272,7 +278,8 @@ mod tests {
             [true, false, false, false, false, false]
         );
         assert!(client_memory.bytes() < MAX / 4);
-        assert_eq!(all.deliver(&channels[1], &payload, Duration::ZERO), 1);
+        all.deliver(&channels[1], &payload, Duration::ZERO);
+        assert_eq!(clients[1].mailbox().unwrap().take_all().len(), 6);
         drop(clients);
         assert_eq!(client_memory.bytes(), 0);
     }

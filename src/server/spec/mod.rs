@@ -24,7 +24,7 @@ use netdb_core::placement::PartitionId;
 use netdb_node::KeyContents;
 use netdb_node::request::{Consistency, ConsistencyLevel, Reply, Request};
 use netdb_resp::Value;
-use netdb_runtime::{CausalSession, Handle, RequestBatch, Submitted};
+use netdb_runtime::{CausalSession, Handle, OpenBurst, RequestBatch, Submitted};
 use tokio::time::Instant;
 
 use crate::data_types::DataType;
@@ -229,6 +229,9 @@ pub struct Context<'a> {
     pub table: &'static CommandTable,
     /// The requests that share a shard lock.
     pub batch: OpenBatch<'a>,
+    /// The messages of the last commands, if these were all `PUBLISH`. Dropped after `batch`, because
+    /// publishing takes shard locks.
+    pub burst: OpenBurst<'a>,
 }
 
 /// The request batch of a context. It may hold a shard lock, so commands reach it only through a
@@ -244,6 +247,7 @@ impl<'a> Context<'a> {
             session,
             table: shared.table,
             batch: OpenBatch(RefCell::new(node.requests().batch())),
+            burst: node.open_burst(),
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use netdb_core::codec;
-use netdb_runtime::{Handle, SurveyReturn, own_task};
+use netdb_runtime::{Handle, Listener, SurveyReturn, own_task};
 
 use super::question::{MemberAnswer, MemberQuestion};
 use crate::access::adopt_change;

@@ -197,26 +197,35 @@ fn a_message_follows_those_that_were_answered_on_other_nodes() {
 
 /// A barrier for each channel would cost a round trip for each.
 #[test]
-fn the_messages_of_a_pipeline_share_their_barrier() {
+fn the_messages_of_a_pipeline_share_their_burst_and_barrier() {
     const CHANNELS: u64 = 10_000;
     let cluster = Cluster::start(2);
     let node = &cluster.nodes[0];
-    let sent = || {
-        node.status().unwrap()["peer_messages_sent"]
-            .parse::<u64>()
-            .unwrap()
-    };
     let (mut publisher, mut burst) = (Listener::open(node.ports.client).unwrap(), BytesMut::new());
     for channel in 0..CHANNELS {
         encode_request(&["PUBLISH", &channel.to_string(), "x"], &mut burst);
     }
     node.await_links(1);
-    let before = sent();
+    let before = node.peer_messages_sent();
     publisher.stream.write_all(&burst).unwrap();
     (0..CHANNELS).for_each(|_| publisher.expect(&["0"]));
-    // Each channel needs its question and its message.
-    let further = sent() - before - 2 * CHANNELS;
+    // Each channel needs its question.
+    let further = node.peer_messages_sent() - before - CHANNELS;
     assert!(further < CHANNELS / 2, "{further}");
+}
+
+#[test]
+fn the_messages_of_a_pipeline_leave_before_its_next_command() {
+    let cluster = Cluster::start(2);
+    let node = &cluster.nodes[0];
+    let (mut client, mut pipeline) = (Listener::open(node.ports.client).unwrap(), BytesMut::new());
+    encode_request(&["PUBLISH", "news", "earlier"], &mut pipeline);
+    encode_request(&["SUBSCRIBE", "news"], &mut pipeline);
+    client.stream.write_all(&pipeline).unwrap();
+    client.expect(&["0"]);
+    client.expect(&["subscribe", "news", "1"]);
+    publish(node, "news", "later");
+    client.expect(&["message", "news", "later"]);
 }
 
 /// Pauses the last node until its peers have closed their links to that node.

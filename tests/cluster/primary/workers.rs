@@ -361,19 +361,14 @@ fn one_more_idle_client_of_a_crowd_costs_no_messages() {
     let node = &cluster.nodes[1];
     let keys: String = (0..20).map(|n| format!(" queue:{n}")).collect();
     let _crowd = [(); 9].map(|()| Sent::blocked(node, &format!("BLPOP{keys} 0")));
-    let sent = || -> u64 {
-        node.status().unwrap()["peer_messages_sent"]
-            .parse()
-            .unwrap()
-    };
     // With places of their own, these would send 1,200 messages. Others are sent as time goes by.
     eventually("twenty clients come and go at little cost", LATER, || {
-        let before = sent();
+        let before = node.peer_messages_sent();
         let brief = [(); 20].map(|()| Sent::to(node, &format!("BLPOP{keys} 0.01")));
         for mut client in brief {
             assert_eq!(client.lines(1), "*-1");
         }
-        same(sent() - before < 400, true)
+        same(node.peer_messages_sent() - before < 400, true)
     });
 }
 

@@ -343,18 +343,18 @@ fn a_message_must_be_sent_until_it_is_confirmed() {
             let is_running = |node: &usize| *node != third || !(80..=130).contains(&round);
             for node in nodes.into_iter().filter(is_running) {
                 let payload = Bytes::from(vec![node as u8, round]);
-                world.with_data(node, |data, now, effects| {
-                    data.announcer().publish(now, &payload, &payload, effects)
-                });
+                world.publish(node, &payload);
                 sent.push(payload);
             }
             world.pass(100)?;
         }
         world.pass(3_000)?;
         let is_whole = nodes.into_iter().all(|node| {
-            let of_others = sent.iter().filter(|it| usize::from(it[0]) != node);
             let here = world.delivered.iter().filter(|(at, _)| *at == node);
-            let mut lists = [of_others.collect(), Vec::from_iter(here.map(|(_, it)| it))];
+            let mut lists = [
+                sent.iter().collect(),
+                Vec::from_iter(here.map(|(_, it)| it)),
+            ];
             (lists.iter_mut()).for_each(|list| list.sort_by_key(|payload| payload[0]));
             lists[0] == lists[1]
         });
@@ -378,9 +378,7 @@ fn a_late_message_must_wait_for_its_causes() {
             }
             let sent = Vec::from_iter((0..100).map(|number| Bytes::from(vec![number])));
             for (payload, through) in sent.iter().zip([first, second].into_iter().cycle()) {
-                world.with_data(through, |data, now, effects| {
-                    data.announcer().publish(now, payload, payload, effects)
-                });
+                world.publish(through, payload);
                 world.pass(100)?;
             }
             world.pass(3_000)?;

@@ -592,9 +592,7 @@ fn a_message_of_a_returning_node_delays_no_read_on_the_others() {
         for _ in 0..20 {
             world.pass(200)?;
             world.push_alone(node, &key);
-            world.with_data(node, |data, now, effects| {
-                data.announcer().publish(now, &key, &key, effects);
-            });
+            world.publish(node, &key);
             world.expect_service(second, Get, 500)?;
         }
         Ok(())

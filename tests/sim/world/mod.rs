@@ -782,10 +782,19 @@ impl World {
         }
     }
 
+    /// Publishes a message through a node.
+    pub fn publish(&mut self, index: usize, payload: &Bytes) {
+        let messages = [(payload.clone(), payload.clone())].into();
+        self.with_data(index, |data, now, effects| {
+            data.announcer().publish(now, messages, effects)
+        });
+    }
+
     fn deliver_published(&mut self, index: usize, count: usize) {
         for ready in self.data(index).announcer().take_ready(count) {
-            if let netdb_node::replication::ReadyMessage::Published { payload, .. } = ready {
-                self.delivered.push((index, payload));
+            if let netdb_node::replication::ReadyBurst::Published { messages, .. } = ready {
+                let payloads = messages.iter().map(|(_, payload)| (index, payload.clone()));
+                self.delivered.extend(payloads);
             }
         }
     }
