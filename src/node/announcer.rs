@@ -19,8 +19,8 @@ use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    BroadcastMessage, Burst, BurstMessages, Call, Effect, Frontier, Inboxes, Ordered, Outbox,
-    PeerMessage, PrimaryMessage, Rank, ReadyBurst, Transmission,
+    BroadcastMessage, Burst, BurstMessages, Call, Effect, Frontier, Inboxes, NewBurst, Ordered,
+    Outbox, PeerMessage, PrimaryMessage, Rank, ReadyBurst, Transmission,
 };
 use netdb_store::InjectedFault;
 
@@ -101,21 +101,47 @@ impl Announcer {
     }
 
     /// Sends what clients of this node publish to its subscribers and to every reachable member, and keeps it for
-    /// the other members. The caller must carry out the effects before it publishes or
-    /// [transmits](Self::transmit) again.
-    pub fn publish(&self, now: Now, messages: BurstMessages, effects: &mut Vec<Effect>) {
+    /// the other members. `is_heard_here` says whether this node has subscribers for any of the messages. The caller
+    /// must carry out the effects before it publishes or [transmits](Self::transmit) again.
+    pub fn publish(
+        &self,
+        now: Now,
+        messages: BurstMessages,
+        is_heard_here: bool,
+        effects: &mut Vec<Effect>,
+    ) {
         let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
         if view.members.is_empty() && view.reachable.is_empty() {
             return self.deliver_unnumbered(call, messages);
         }
-        let writes = self.take_unannounced();
-        let mut causes = self.inboxes.lock().take_causes();
-        causes.retain(|_| !self.copies.breaks(InjectedFault::IgnoreCauses));
+        // With this node, so many members are a majority. A node that has just woken is about to get its links back.
+        let (leases, others) = (self.copies.leases(), view.members.len().div_ceil(2));
+        let may_have_missed = leases.was_held_up(now.mono)
+            && (view.reachable.len() >= others || leases.is_waking_at(now.mono))
+            && !self.copies.breaks(InjectedFault::DeliverOwnAtOnce);
+        let new = NewBurst {
+            messages,
+            acknowledgements: if is_heard_here && may_have_missed {
+                others
+            } else {
+                0
+            },
+            preceding: self.take_unannounced(),
+            ..NewBurst::default()
+        };
+        self.broadcast(call, new);
+    }
+
+    /// Adds the causes to a burst of this node, and sends the burst.
+    fn broadcast(&self, call: &mut Call<'_>, mut new: NewBurst) {
+        let (now, writes) = (call.now().mono, new.preceding.clone());
+        new.causes = self.inboxes.lock().take_causes();
+        (new.causes).retain(|_| !self.copies.breaks(InjectedFault::IgnoreCauses));
         let mut outbox = self.outbox.lock();
-        let burst = outbox.add(now.mono, messages, causes, writes.clone());
-        call.extend(outbox.hasten_probes(now.mono).then_some(Effect::TakeIn));
+        let burst = outbox.add(now, new);
+        call.extend(outbox.hasten_probes(now).then_some(Effect::TakeIn));
         drop(outbox);
-        for &to in &view.reachable {
+        for &to in &self.copies.view().reachable {
             send(
                 call,
                 to,
@@ -137,13 +163,16 @@ impl Announcer {
         self.with_inboxes(call, |inboxes| inboxes.accept(now, burst, was_held_up));
     }
 
-    /// Sends the messages again that members lack, and asks the members how far they have got. The caller
-    /// must carry out the effects before it [publishes](Self::publish) again.
+    /// Sends the acknowledgement that members wait for and the bursts that they lack, and asks the members how far
+    /// they have got. The caller must carry out the effects before it [publishes](Self::publish) again.
     pub fn transmit(&self, now: Now, effects: &mut Vec<Effect>) {
+        let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
+        if self.inboxes.lock().owes_acknowledgement() {
+            self.broadcast(call, NewBurst::default());
+        }
         if self.copies.breaks(InjectedFault::SendMessagesOnce) {
             return;
         }
-        let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
         let due = (self.outbox.lock()).take_due(now.mono, |id| view.reachable.contains(id));
         for Transmission {
             to,
@@ -177,10 +206,12 @@ impl Announcer {
         }
     }
 
-    /// Runs `work`, and has the messages delivered that it makes ready.
+    /// Runs `work`, and has the bursts delivered and acknowledged that it leaves due.
     fn with_inboxes<T>(&self, call: &mut Call<'_>, work: impl FnOnce(&mut Inboxes) -> T) -> T {
         let inboxes = &mut *self.inboxes.lock();
-        let (before, done) = (inboxes.ready_count(), work(inboxes));
+        let (before, owed) = (inboxes.ready_count(), inboxes.owes_acknowledgement());
+        let done = work(inboxes);
+        call.extend((inboxes.owes_acknowledgement() && !owed).then_some(Effect::Transmit));
         if inboxes.ready_count() > before {
             call.effects()
                 .pop_if(|last| matches!(last, Effect::Deliver(_)));
@@ -261,14 +292,20 @@ mod tests {
         let node: Node = Node::open(&params(me), &engine, rng, now).unwrap();
         let messages = BurstMessages::from([("news".into(), "hello".into())]);
         let mut effects = Vec::new();
-        (node.announcer()).publish(now, Arc::clone(&messages), &mut effects);
+        (node.announcer()).publish(now, Arc::clone(&messages), true, &mut effects);
         assert_eq!(effects, [Effect::Deliver(1)], "nobody is within reach");
 
         node.cluster().reach(now, peers.into(), &mut Vec::new());
         effects.clear();
-        (node.announcer()).publish(now, Arc::clone(&messages), &mut effects);
+        (node.announcer()).publish(now, Arc::clone(&messages), true, &mut effects);
         let burst_of = |outbox: &mut Outbox| {
-            let burst = outbox.add(now.mono, Arc::clone(&messages), Vec::new(), Vec::new());
+            let burst = outbox.add(
+                now.mono,
+                NewBurst {
+                    messages: Arc::clone(&messages),
+                    ..NewBurst::default()
+                },
+            );
             PeerMessage::Broadcast(BroadcastMessage::Burst(burst))
         };
         let mut own = Outbox::new(me, 1);

@@ -51,7 +51,7 @@ mod wait_queue;
 mod waits;
 
 pub use broadcast::{
-    BroadcastMessage, Burst, BurstMessages, Inboxes, Outbox, ReadyBurst, Transmission,
+    BroadcastMessage, Burst, BurstMessages, Inboxes, NewBurst, Outbox, ReadyBurst, Transmission,
 };
 pub use change::{Change, Changed, Deadline, ExpiryCondition, Lifetime, OnlyIf, SetExpiry};
 pub use decision::{CLAIM_OVERDUE_AFTER, PrimaryMessage, TURN_MAX};

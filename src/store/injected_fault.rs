@@ -286,4 +286,6 @@ pub enum InjectedFault {
     AwaitLatestSnapshot,
     /// N147: a late message does not wait for the messages that were published before it (R109).
     IgnoreCauses,
+    /// N148: a node that has just woken delivers its own messages at once (R110).
+    DeliverOwnAtOnce,
 }

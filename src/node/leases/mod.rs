@@ -422,7 +422,7 @@ impl Leases {
         self.has_stalled_within(now, SILENCE)
     }
 
-    /// Whether this process has just been held up, even briefly, so that it reads what has piled up on its links.
+    /// Whether this process has just stalled, even briefly. What the peers sent meanwhile may still be unread.
     pub(crate) fn was_held_up(&self, now: Instant) -> bool {
         self.is_waking_at(now) || !self.stalls.recent_delay(now).is_zero()
     }

@@ -485,8 +485,12 @@ fn reads_after_a_message_wait_for_the_decision_before_it() {
 
     let publish = |nodes: &mut Nodes| {
         nodes.call(2, |node, now, effects| {
-            node.announcer()
-                .publish(now, [("changed".into(), "key".into())].into(), effects);
+            node.announcer().publish(
+                now,
+                [("changed".into(), "key".into())].into(),
+                false,
+                effects,
+            );
         });
     };
     publish(&mut nodes);

@@ -2,7 +2,11 @@
 //!
 //! A `PUBLISH` is answered when the running members have delivered its message, so bursts that come in time are in
 //! order. Late bursts come from each sender in one batch. They wait for their causes, which merges the
-//! batches in the order of publishing (causal broadcast, PROTOCOL R109). A node's own bursts take the same path.
+//! batches in the order of publishing (causal broadcast, PROTOCOL R109).
+//!
+//! A node's own bursts take the same path. After a stall the node does not know what it has missed, so its own
+//! burst waits for *acknowledgements*: bursts of other members that name it as a cause. These name all earlier
+//! bursts too (R110).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -51,6 +55,7 @@ pub struct Inboxes {
     /// The memory of the bursts that wait for their causes, and when they stop waiting.
     held_bytes: usize,
     held_until: Option<Instant>,
+    owes_acknowledgement: bool,
     /// In the order of delivery. Bounded, because the task that adds entries takes them out before it reads on.
     ready: VecDeque<ReadyBurst>,
     /// How many ready bursts were taken so far.
@@ -83,6 +88,7 @@ impl Inboxes {
             inboxes: BTreeMap::new(),
             held_bytes: 0,
             held_until: None,
+            owes_acknowledgement: false,
             ready: VecDeque::new(),
             taken: 0,
         }
@@ -108,6 +114,7 @@ impl Inboxes {
     /// The causes of this node's next burst: the bursts that have arrived since its previous burst. The earlier
     /// causes need no repetition, because a node's bursts are delivered in their order.
     pub fn take_causes(&mut self) -> Vec<MessageCause> {
+        self.owes_acknowledgement = false;
         let changed = (self.inboxes.iter_mut()).filter(|(publisher, inbox)| {
             publisher.node != self.me && inbox.named != inbox.expected
         });
@@ -121,30 +128,36 @@ impl Inboxes {
         }))
     }
 
+    /// Whether a member waits for this node's next burst, which may be empty.
+    pub fn owes_acknowledgement(&self) -> bool {
+        self.owes_acknowledgement
+    }
+
     /// Takes a burst if it is the next one of its publisher. On a node that `was_held_up` by a stall, every
     /// burst counts as late.
     pub fn accept(&mut self, now: Instant, burst: Arc<Burst>, was_held_up: bool) {
-        // A burst that is in time must not overtake the late ones.
-        let is_late = !burst.age.is_zero() || was_held_up || self.held_until.is_some();
         let inbox = self.of(now, burst.publisher);
         if burst.number != inbox.expected {
             return;
         }
         inbox.expected = inbox.expected.saturating_add(1);
-        if !is_late {
+        self.owes_acknowledgement |= burst.acknowledgements > 0 && burst.publisher.node != self.me;
+        // A burst that is in time must not overtake the late ones.
+        if burst.age.is_zero() && !was_held_up && self.held_until.is_none() {
             return self.make_ready(Arc::clone(&burst.messages), Duration::ZERO);
         }
-        let bytes = burst.bytes();
-        inbox.held.push_back((burst, now));
-        self.held_bytes += bytes;
+        self.held_bytes += burst.bytes();
+        self.of(now, burst.publisher).held.push_back((burst, now));
         self.held_until.get_or_insert(now + HELD_FOR);
         self.release_due(now);
     }
 
     /// Queues messages of this age for the subscribers, without any wait.
     pub fn make_ready(&mut self, messages: BurstMessages, age: Duration) {
-        self.ready
-            .push_back(ReadyBurst::Published { messages, age });
+        if !messages.is_empty() {
+            self.ready
+                .push_back(ReadyBurst::Published { messages, age });
+        }
     }
 
     /// Answers a probe, and skips the bursts that the sender cannot repeat.
@@ -180,20 +193,36 @@ impl Inboxes {
         expected.max(first)
     }
 
-    /// Whether the bursts of a cause are ready, or will never come.
-    fn has_passed(&self, cause: &MessageCause) -> bool {
-        let (publisher, mut known) = (cause.publisher(), self.processes_of(cause.sender));
-        match self.inboxes.get(&publisher) {
-            Some(inbox) => inbox.passed() >= cause.count,
-            None => cause.sender == self.me || known.any(|process| process > publisher),
-        }
+    /// Whether `progress` has reached all causes of a burst, except those that will never come.
+    fn has_causes(&self, burst: &Burst, progress: fn(&Inbox) -> u64) -> bool {
+        burst.causes.iter().all(|cause| {
+            let publisher = cause.publisher();
+            let is_outdated = || (self.processes_of(cause.sender)).any(|known| known > publisher);
+            match self.inboxes.get(&publisher) {
+                Some(inbox) => progress(inbox) >= cause.count,
+                None => cause.sender == self.me || is_outdated(),
+            }
+        })
     }
 
-    /// The publisher of a held burst whose causes are all ready.
+    /// Whether enough members have acknowledged an own burst, and all that they had received before has arrived.
+    /// An acknowledgement is held until that own burst is ready.
+    fn is_acknowledged(&self, own: &Burst) -> bool {
+        let is_own =
+            |cause: &MessageCause| cause.publisher() == own.publisher && cause.count > own.number;
+        let complete = (self.first_held())
+            .filter(|burst| burst.causes.iter().any(is_own))
+            .filter(|burst| self.has_causes(burst, |inbox| inbox.expected));
+        complete.count() >= own.acknowledgements
+    }
+
+    /// The publisher of a held burst that needs to wait no longer. This node comes last, because its own burst
+    /// does not name the late bursts that were published before.
     fn next_free(&self) -> Option<Publisher> {
-        let mut firsts = self.first_held();
-        let free = firsts.find(|burst| burst.causes.iter().all(|cause| self.has_passed(cause)));
-        free.map(|burst| burst.publisher)
+        let free = || (self.first_held()).filter(|burst| self.has_causes(burst, Inbox::passed));
+        let of_other = free().find(|burst| burst.publisher.node != self.me);
+        let next = of_other.or_else(|| free().find(|own| self.is_acknowledged(own)));
+        next.map(|burst| burst.publisher)
     }
 
     /// The first held burst of each publisher.

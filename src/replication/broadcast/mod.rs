@@ -64,7 +64,22 @@ pub struct Burst {
     age: Duration,
     /// The bursts of other nodes that the publisher has received since its previous burst.
     causes: Vec<MessageCause>,
+    /// How many members must name this burst as a cause before the publisher's own subscribers get it.
+    acknowledgements: usize,
     messages: BurstMessages,
+}
+
+/// What a node puts into its next [`Burst`].
+#[derive(Debug, Default)]
+pub struct NewBurst {
+    /// What clients have published. Empty in a burst that only names its causes.
+    pub messages: BurstMessages,
+    /// The bursts of other nodes that have arrived since the node's previous burst.
+    pub causes: Vec<MessageCause>,
+    /// How many members must name the burst as a cause before the node's own subscribers get it.
+    pub acknowledgements: usize,
+    /// The writes that the messages must not overtake.
+    pub preceding: Frontier,
 }
 
 impl Burst {
@@ -116,6 +131,7 @@ impl NumberedMessage {
             number: self.number,
             age: self.age,
             causes: self.causes.clone(),
+            acknowledgements: 0,
             messages: [(self.channel.clone(), self.payload.clone())].into(),
         })
     }
@@ -148,7 +164,7 @@ pub struct Probe {
     first: u64,
     /// The number of the sender's next burst.
     next: u64,
-    /// The age of the burst before `first`, if the sender has dropped it unconfirmed.
+    /// The age of the last message before `first` that the sender has dropped unconfirmed.
     dropped_age: Option<Duration>,
 }
 
@@ -215,7 +231,7 @@ struct Receiver {
     /// The member needs no burst below this number.
     confirmed: u64,
     round: u64,
-    /// When the last burst was published that the outbox dropped before the member confirmed it.
+    /// When the last message was published that the outbox dropped before the member confirmed it.
     dropped: Option<Instant>,
     needs_probe: bool,
     needs_repetition: bool,
@@ -255,24 +271,19 @@ impl Outbox {
     }
 
     /// Numbers a burst, and keeps it. The caller sends it to the members that it reaches.
-    pub fn add(
-        &mut self,
-        now: Instant,
-        messages: BurstMessages,
-        causes: Vec<MessageCause>,
-        preceding: Frontier,
-    ) -> Arc<Burst> {
+    pub fn add(&mut self, now: Instant, new: NewBurst) -> Arc<Burst> {
         let burst = Arc::new(Burst {
             publisher: self.me,
             number: self.next,
             age: Duration::ZERO,
-            causes,
-            messages,
+            causes: new.causes,
+            acknowledgements: new.acknowledgements,
+            messages: new.messages,
         });
         let kept = KeptBurst {
             burst: Arc::clone(&burst),
             published: now,
-            preceding,
+            preceding: new.preceding,
         };
         self.kept_bytes += kept.bytes();
         self.unprobed_bytes += kept.bytes();
@@ -300,7 +311,7 @@ impl Outbox {
         };
         self.kept_bytes -= oldest.bytes();
         for receiver in self.receivers.values_mut() {
-            if receiver.confirmed <= oldest.burst.number {
+            if receiver.confirmed <= oldest.burst.number && !oldest.burst.messages.is_empty() {
                 receiver.dropped = Some(oldest.published);
             }
         }
@@ -426,8 +437,11 @@ mod tests {
     }
 
     /// One message whose channel is a number.
-    fn numbered(number: u64, payload: &Bytes) -> BurstMessages {
-        [(number.to_string().into(), payload.clone())].into()
+    fn numbered(number: u64, payload: &Bytes) -> NewBurst {
+        NewBurst {
+            messages: [(number.to_string().into(), payload.clone())].into(),
+            ..NewBurst::default()
+        }
     }
 
     /// An outbox and one member, with the messages that are on their way between the two.
@@ -454,8 +468,7 @@ mod tests {
         }
 
         fn publish(&mut self, payload: &Bytes) {
-            let messages = numbered(self.outbox.next, payload);
-            let burst = (self.outbox).add(self.now, messages, Vec::new(), Vec::new());
+            let burst = (self.outbox).add(self.now, numbered(self.outbox.next, payload));
             self.under_way.push_back(BroadcastMessage::Burst(burst));
         }
 
@@ -606,47 +619,102 @@ mod tests {
 
     const PUBLISHERS: [NodeId; 3] = [NodeId(3), NodeId(4), NodeId(5)];
 
-    /// The bursts of each publisher, when a client has published 0 to 99 through them at random.
-    fn published_in_turn(rng: &mut SmallRng) -> [VecDeque<Arc<Burst>>; 3] {
-        let mut nodes =
-            PUBLISHERS.map(|id| (Outbox::new(id, 7), Inboxes::new(id), VecDeque::new()));
+    /// A node that gets all bursts in time. Its own bursts wait for [`MEMBER`], which is paused.
+    struct Steady {
+        outbox: Outbox,
+        inboxes: Inboxes,
+        waiting: VecDeque<Arc<Burst>>,
+    }
+
+    /// Sends a burst of one steady node to all.
+    fn send(nodes: &mut [Steady], at: usize, new: NewBurst) {
+        let causes = nodes[at].inboxes.take_causes();
+        let burst = (nodes[at].outbox).add(Instant::ZERO, NewBurst { causes, ..new });
+        for node in &mut *nodes {
+            (node.inboxes).accept(Instant::ZERO, Arc::clone(&burst), false);
+        }
+        nodes[at].waiting.push_back(burst);
+    }
+
+    /// The steady nodes, when a client has published 0 to 99 through them at random.
+    fn published_in_turn(rng: &mut SmallRng) -> [Steady; 3] {
+        let mut nodes = PUBLISHERS.map(|id| Steady {
+            outbox: Outbox::new(id, 7),
+            inboxes: Inboxes::new(id),
+            waiting: VecDeque::new(),
+        });
         for number in 0..100 {
-            let (outbox, inboxes, sent) = &mut nodes[rng.random_range(0..3)];
-            let (messages, causes) = (numbered(number, &Bytes::new()), inboxes.take_causes());
-            let burst = outbox.add(Instant::ZERO, messages, causes, Vec::new());
-            sent.push_back(Arc::clone(&burst));
-            for (_, inboxes, _) in &mut nodes {
-                inboxes.accept(Instant::ZERO, Arc::clone(&burst), false);
+            send(
+                &mut nodes,
+                rng.random_range(0..3),
+                numbered(number, &Bytes::new()),
+            );
+        }
+        nodes
+    }
+
+    /// Passes the waiting bursts to the node that wakes, in batches of random nodes and lengths.
+    fn wake(inboxes: &mut Inboxes, nodes: &mut [Steady], rng: &mut SmallRng) {
+        while nodes.iter().any(|node| !node.waiting.is_empty()) {
+            let (at, count) = (rng.random_range(0..nodes.len()), rng.random_range(1..40));
+            for burst in std::iter::from_fn(|| nodes[at].waiting.pop_front()).take(count) {
+                inboxes.accept(Instant::ZERO, burst, true);
             }
         }
-        nodes.map(|(.., sent)| sent)
+        assert_eq!(inboxes.poll_timeout(), None);
     }
 
     #[test]
     fn a_node_that_wakes_gets_the_messages_of_all_nodes_in_their_order() {
         for seed in 0..300 {
             let (mut rng, mut inboxes) = (SmallRng::seed_from_u64(seed), Inboxes::new(MEMBER));
-            let mut sent = published_in_turn(&mut rng);
-            while sent.iter().any(|of| !of.is_empty()) {
-                let (at, count) = (rng.random_range(0..3), rng.random_range(1..40));
-                for burst in std::iter::from_fn(|| sent[at].pop_front()).take(count) {
-                    inboxes.accept(Instant::ZERO, burst, true);
-                }
-            }
-            assert_eq!(
-                take_numbers(&mut inboxes),
-                Vec::from_iter((0..100).map(Some)),
-                "{seed}"
-            );
-            assert_eq!(inboxes.poll_timeout(), None);
+            wake(&mut inboxes, &mut published_in_turn(&mut rng), &mut rng);
+            let all = Vec::from_iter((0..100).map(Some));
+            assert_eq!(take_numbers(&mut inboxes), all, "{seed}");
         }
+    }
+
+    /// The client publishes 100 through the node that has just woken, and then 101 through a steady node.
+    #[test]
+    fn the_own_message_of_a_node_that_wakes_takes_its_place_among_the_late_ones() {
+        for seed in 0..300 {
+            let (mut rng, mut inboxes) = (SmallRng::seed_from_u64(seed), Inboxes::new(MEMBER));
+            let mut nodes = published_in_turn(&mut rng);
+            let new = NewBurst {
+                acknowledgements: 2,
+                ..numbered(100, &Bytes::new())
+            };
+            let own = Outbox::new(MEMBER, 7).add(Instant::ZERO, new);
+            inboxes.accept(Instant::ZERO, Arc::clone(&own), true);
+            for node in &mut nodes {
+                (node.inboxes).accept(Instant::ZERO, Arc::clone(&own), false);
+            }
+            send(&mut nodes, 0, numbered(101, &Bytes::new()));
+            let owing = nodes.each_ref().map(|of| of.inboxes.owes_acknowledgement());
+            assert_eq!(owing, [false, true, true]);
+            send(&mut nodes, 1, NewBurst::default());
+            wake(&mut inboxes, &mut nodes, &mut rng);
+            let all = Vec::from_iter((0..=101).map(Some));
+            assert_eq!(take_numbers(&mut inboxes), all, "{seed}");
+        }
+    }
+
+    #[test]
+    fn the_loss_of_an_empty_burst_is_no_gap() {
+        let mut pair = Pair::new();
+        pair.outbox.add(pair.now, NewBurst::default());
+        pair.pass(2 * KEPT_FOR);
+        pair.publish(&"new".into());
+        pair.settle();
+        assert_eq!(pair.delivered, [Some(1)]);
     }
 
     #[test]
     fn only_late_messages_wait_for_a_node_that_has_died_and_not_for_long() {
         for age in [Duration::ZERO, PROBE_INTERVAL] {
             let mut inboxes = Inboxes::new(MEMBER);
-            let [sent, ..] = published_in_turn(&mut SmallRng::seed_from_u64(1));
+            let [Steady { waiting: sent, .. }, ..] =
+                published_in_turn(&mut SmallRng::seed_from_u64(1));
             let count = sent.len();
             for burst in sent {
                 inboxes.accept(Instant::ZERO, burst.older_by(age), false);

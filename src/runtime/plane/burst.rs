@@ -1,5 +1,7 @@
 //! Gathers published messages, so that they are numbered, kept and sent together.
 
+use std::mem;
+
 use bytes::Bytes;
 
 use super::DataPlane;
@@ -18,6 +20,8 @@ pub struct OpenBurst<'a> {
     listeners: &'a Messages,
     messages: Vec<(Bytes, Bytes)>,
     bytes: usize,
+    /// Whether this node has subscribers for any of the messages.
+    is_heard_here: bool,
 }
 
 impl<'a> OpenBurst<'a> {
@@ -27,6 +31,7 @@ impl<'a> OpenBurst<'a> {
             listeners,
             messages: Vec::new(),
             bytes: 0,
+            is_heard_here: false,
         }
     }
 
@@ -40,6 +45,7 @@ impl<'a> OpenBurst<'a> {
             self.send();
         }
         self.bytes += bytes;
+        self.is_heard_here |= receivers > 0;
         self.messages.push((channel, payload));
         if self.bytes >= BURST_BYTES_MAX || self.messages.len() >= BURST_MESSAGES_MAX {
             self.send();
@@ -56,7 +62,9 @@ impl<'a> OpenBurst<'a> {
     pub fn send(&mut self) {
         if !self.is_empty() {
             self.bytes = 0;
-            self.plane.publish(self.messages.drain(..).collect());
+            let messages = self.messages.drain(..).collect();
+            self.plane
+                .publish(messages, mem::take(&mut self.is_heard_here));
         }
     }
 }

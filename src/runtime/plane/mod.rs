@@ -276,11 +276,11 @@ impl DataPlane {
         }
     }
 
-    /// Publishes to every subscriber in the cluster.
-    pub(crate) fn publish(&self, messages: BurstMessages) {
+    /// Publishes to every subscriber in the cluster. `is_heard_here` says whether some are on this node.
+    fn publish(&self, messages: BurstMessages, is_heard_here: bool) {
         let (now, mut effects) = (self.clock.now(), Vec::new());
         let sending = self.sending.lock();
-        (self.node.announcer()).publish(now, messages, &mut effects);
+        (self.node.announcer()).publish(now, messages, is_heard_here, &mut effects);
         // Other publishers need not wait while the subscribers here get the messages.
         let delivery = effects.pop_if(|last| matches!(last, Effect::Deliver(_)));
         self.execute(effects);

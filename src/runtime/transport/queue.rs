@@ -259,13 +259,19 @@ pub(super) mod tests {
     use netdb_core::clock::NodeId;
     use netdb_core::machine::Instant;
     use netdb_core::placement::PartitionId;
-    use netdb_node::replication::{Outbox, PartitionHash, Reply};
+    use netdb_node::replication::{NewBurst, Outbox, PartitionHash, Reply};
 
     use super::*;
 
     pub(crate) fn published(bytes: usize) -> PeerMessage {
         let messages = [(Bytes::new(), vec![0; bytes].into())].into();
-        let burst = Outbox::new(NodeId(1), 1).add(Instant::ZERO, messages, Vec::new(), Vec::new());
+        let burst = Outbox::new(NodeId(1), 1).add(
+            Instant::ZERO,
+            NewBurst {
+                messages,
+                ..NewBurst::default()
+            },
+        );
         PeerMessage::Broadcast(BroadcastMessage::Burst(burst))
     }
 

@@ -269,51 +269,43 @@ fn a_node_that_wakes_reaches_the_subscribers_of_all_nodes() {
     assert_eq!(lister.next(SOON).unwrap()[0].lines().count(), 2);
 }
 
-/// The client publishes through the two other nodes in turn.
-#[test]
-fn the_subscribers_of_a_paused_node_get_what_was_published_meanwhile() {
+/// A client publishes through all nodes in turn, and leaves the last node out while `pause` holds that node.
+/// The first message after the pause waits in the socket of the paused node.
+fn messages_keep_their_order_across(pause: impl Fn(&Cluster)) {
     let cluster = Cluster::start(3);
-    let (paused, steady) = cluster.nodes.split_last().unwrap();
+    let paused = &cluster.nodes[2];
     let mut listener = Listener::new(paused, &["SUBSCRIBE", "news"]);
-    for node in steady {
+    let mut pool = Vec::new();
+    for node in &cluster.nodes {
         listener.await_link(|| drop(publish(node, "news", "are you there?")));
+        pool.push(Listener::open(node.ports.client).unwrap());
     }
     let numbers = Vec::from_iter((0..30).map(|number| number.to_string()));
     for (at, number) in numbers.iter().enumerate() {
-        match at {
-            10 => pause_last_node(&cluster),
-            20 => paused.signal("CONT"),
-            _ => {}
+        if at == 10 {
+            pause(&cluster);
         }
-        publish(&steady[at % 2], "news", number);
+        let client = &mut pool[at % if (10..20).contains(&at) { 2 } else { 3 }];
+        client.say(&["PUBLISH", "news", number]).unwrap();
+        if at == 20 {
+            paused.signal("CONT");
+        }
+        client.next(SOON).expect("a reply");
     }
     for number in &numbers {
         listener.expect(&["message", "news", number]);
     }
 }
 
+#[test]
+fn the_subscribers_of_a_paused_node_get_what_was_published_meanwhile() {
+    messages_keep_their_order_across(pause_last_node);
+}
+
 /// The pause is too short to close a link, so the messages of each node wait in its socket.
 #[test]
 fn a_short_pause_of_their_node_keeps_messages_in_order() {
-    let cluster = Cluster::start(3);
-    let (paused, steady) = cluster.nodes.split_last().unwrap();
-    let mut listener = Listener::new(paused, &["SUBSCRIBE", "news"]);
-    let mut publishers = Vec::new();
-    for node in steady {
-        listener.await_link(|| drop(publish(node, "news", "are you there?")));
-        publishers.push(node.connect());
-    }
-    paused.signal("STOP");
-    let numbers = Vec::from_iter((0..8).map(|number| number.to_string()));
-    for (at, number) in numbers.iter().enumerate() {
-        publishers[at % 2]
-            .call(&["PUBLISH", "news", number])
-            .unwrap();
-    }
-    paused.signal("CONT");
-    for number in &numbers {
-        listener.expect(&["message", "news", number]);
-    }
+    messages_keep_their_order_across(|cluster| cluster.nodes[2].signal("STOP"));
 }
 
 #[test]

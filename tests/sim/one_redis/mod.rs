@@ -350,10 +350,9 @@ fn a_message_must_be_sent_until_it_is_confirmed() {
         }
         world.pass(3_000)?;
         let is_whole = nodes.into_iter().all(|node| {
-            let here = world.delivered.iter().filter(|(at, _)| *at == node);
             let mut lists = [
                 sent.iter().collect(),
-                Vec::from_iter(here.map(|(_, it)| it)),
+                Vec::from_iter(world.delivered_at(node)),
             ];
             (lists.iter_mut()).for_each(|list| list.sort_by_key(|payload| payload[0]));
             lists[0] == lists[1]
@@ -382,11 +381,41 @@ fn a_late_message_must_wait_for_its_causes() {
                 world.pass(100)?;
             }
             world.pass(3_000)?;
-            let here = world.delivered.iter().filter(|(at, _)| *at == node);
-            let is_ordered = here.map(|(_, payload)| payload).eq(&sent);
+            let is_ordered = world.delivered_at(node).eq(&sent);
             world.demand(ORDERED, is_ordered)
         });
     }
+}
+
+/// A client publishes through the other nodes, and through the paused node as soon as that wakes.
+#[test]
+fn the_own_message_of_a_woken_node_must_follow_the_late_ones() {
+    const ORDERED: &str = "own_messages_follow_late_ones";
+    let profiles = with(InjectedFault::DeliverOwnAtOnce, quiet());
+    notices(ORDERED, profiles, |world| {
+        let nodes @ [first, second, node] = world.warm_up()?;
+        let length = Duration::from_millis(4_999);
+        world.step(Fault::Pause { node, length });
+        let sent = Vec::from_iter((0..80).map(|number| Bytes::from(vec![number])));
+        let paused = [first, second].into_iter().cycle().take(50);
+        for (payload, through) in sent
+            .iter()
+            .zip(paused.chain(nodes.into_iter().rev().cycle()))
+        {
+            world.publish(through, payload);
+            world.pass(100)?;
+            // The reply to `PUBLISH` waits for the running members.
+            let has_arrived = |world: &World| {
+                let steady = [first, second].map(|at| world.delivered_at(at).last());
+                steady == [Some(payload); 2]
+            };
+            for _ in 0..20 {
+                world.pass(if has_arrived(world) { 0 } else { 100 })?;
+            }
+        }
+        let is_ordered = world.delivered_at(node).eq(&sent);
+        world.demand(ORDERED, is_ordered)
+    });
 }
 
 #[test]

@@ -786,8 +786,14 @@ impl World {
     pub fn publish(&mut self, index: usize, payload: &Bytes) {
         let messages = [(payload.clone(), payload.clone())].into();
         self.with_data(index, |data, now, effects| {
-            data.announcer().publish(now, messages, effects)
+            data.announcer().publish(now, messages, true, effects)
         });
+    }
+
+    /// The messages that the subscribers of a node have got, in their order.
+    pub fn delivered_at(&self, index: usize) -> impl Iterator<Item = &Bytes> {
+        let here = self.delivered.iter().filter(move |(at, _)| *at == index);
+        here.map(|(_, payload)| payload)
     }
 
     fn deliver_published(&mut self, index: usize, count: usize) {

@@ -117,6 +117,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::LeaveSystemUnleased
         | InjectedFault::SendMessagesOnce
         | InjectedFault::IgnoreCauses
+        | InjectedFault::DeliverOwnAtOnce
         | InjectedFault::AwaitLatestSnapshot
         | InjectedFault::AwaitPrimaryInIsolation
         | InjectedFault::RunAbandonedRequests
