@@ -134,20 +134,16 @@ impl Announcer {
 
     /// Adds the causes to a burst of this node, and sends the burst.
     fn broadcast(&self, call: &mut Call<'_>, mut new: NewBurst) {
-        let (now, writes) = (call.now().mono, new.preceding.clone());
+        let (now, writes, relayed) = (call.now().mono, new.preceding.clone(), new.relayed.clone());
         new.causes = self.inboxes.lock().take_causes();
         (new.causes).retain(|_| !self.copies.breaks(InjectedFault::IgnoreCauses));
         let mut outbox = self.outbox.lock();
         let burst = outbox.add(now, new);
         call.extend(outbox.hasten_probes(now).then_some(Effect::TakeIn));
         drop(outbox);
+        let message = BroadcastMessage::of(Arc::clone(&burst), relayed);
         for &to in &self.copies.view().reachable {
-            send(
-                call,
-                to,
-                writes.clone(),
-                [BroadcastMessage::Burst(Arc::clone(&burst))],
-            );
+            send(call, to, writes.clone(), [message.clone()]);
         }
         self.accept(call, burst);
     }
@@ -163,10 +159,25 @@ impl Announcer {
         self.with_inboxes(call, |inboxes| inboxes.accept(now, burst, was_held_up));
     }
 
-    /// Sends the acknowledgement that members wait for and the bursts that they lack, and asks the members how far
-    /// they have got. The caller must carry out the effects before it [publishes](Self::publish) again.
+    /// Sends what is due: relays, an acknowledgement, the bursts that members lack, and probes. The caller must carry
+    /// out the effects before it [publishes](Self::publish) again.
     pub fn transmit(&self, now: Now, effects: &mut Vec<Effect>) {
         let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
+        let mut relays =
+            (self.inboxes.lock()).take_relays(now.mono, |id| view.reachable.contains(id));
+        relays.retain(|_| !self.copies.breaks(InjectedFault::RelayNothing));
+        if !relays.is_empty() {
+            // The writes that the lost publisher has announced are not kept with its bursts.
+            self.announce_all_writes();
+        }
+        for relayed in relays {
+            let new = NewBurst {
+                preceding: self.take_unannounced(),
+                relayed: Some(relayed),
+                ..NewBurst::default()
+            };
+            self.broadcast(call, new);
+        }
         if self.inboxes.lock().owes_acknowledgement() {
             self.broadcast(call, NewBurst::default());
         }
@@ -195,6 +206,12 @@ impl Announcer {
         match message {
             BroadcastMessage::Published(message) => self.accept(call, message.to_burst(from)),
             BroadcastMessage::Burst(burst) => self.accept(call, burst),
+            BroadcastMessage::Relay { carrier, relayed } => {
+                let was_held_up = self.copies.leases().was_held_up(now);
+                self.with_inboxes(call, |inboxes| {
+                    inboxes.accept_relay(now, carrier, relayed, was_held_up)
+                });
+            }
             BroadcastMessage::Probe(probe) => {
                 let receipt = self.with_inboxes(call, |inboxes| inboxes.answer(now, from, &probe));
                 send(call, from, Vec::new(), [BroadcastMessage::Receipt(receipt)]);
@@ -234,11 +251,12 @@ impl Announcer {
 
     pub(crate) fn handle_timeout(&self, call: &mut Call<'_>) {
         let (view, now) = (self.copies.view(), call.now().mono);
-        self.with_inboxes(call, |inboxes| inboxes.release_due(now));
+        let is_reachable = |id: &NodeId| view.reachable.contains(id);
+        let has_relays = self.with_inboxes(call, |of| of.handle_timeout(now, is_reachable));
         let mut outbox = self.outbox.lock();
         outbox.set_members(&(&view.members | &view.reachable));
-        let is_due = outbox.handle_timeout(now, |id| view.reachable.contains(id));
-        call.extend(is_due.then_some(Effect::Transmit));
+        let has_probes = outbox.handle_timeout(now, is_reachable);
+        call.extend((has_relays || has_probes).then_some(Effect::Transmit));
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {

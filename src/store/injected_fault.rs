@@ -288,4 +288,6 @@ pub enum InjectedFault {
     IgnoreCauses,
     /// N148: a node that has just woken delivers its own messages at once (R110).
     DeliverOwnAtOnce,
+    /// N149: only its publisher sends a message (R111).
+    RelayNothing,
 }

@@ -15,9 +15,10 @@ use std::time::Duration;
 use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 
+use super::relays::Relays;
 use super::{Burst, BurstMessages, KEPT_BYTES_MAX, MessageCause, Probe, Publisher, Receipt};
 
-/// How long late bursts wait for their causes, whose node may have died. After a split the links come back one
+/// How long late bursts wait for their causes, which may never come. After a split the links come back one
 /// by one, up to three seconds apart.
 pub(super) const HELD_FOR: Duration = Duration::from_secs(4);
 
@@ -56,6 +57,7 @@ pub struct Inboxes {
     held_bytes: usize,
     held_until: Option<Instant>,
     owes_acknowledgement: bool,
+    relays: Relays,
     /// In the order of delivery. Bounded, because the task that adds entries takes them out before it reads on.
     ready: VecDeque<ReadyBurst>,
     /// How many ready bursts were taken so far.
@@ -89,6 +91,7 @@ impl Inboxes {
             held_bytes: 0,
             held_until: None,
             owes_acknowledgement: false,
+            relays: Relays::default(),
             ready: VecDeque::new(),
             taken: 0,
         }
@@ -133,23 +136,59 @@ impl Inboxes {
         self.owes_acknowledgement
     }
 
-    /// Takes a burst if it is the next one of its publisher. On a node that `was_held_up` by a stall, every
-    /// burst counts as late.
-    pub fn accept(&mut self, now: Instant, burst: Arc<Burst>, was_held_up: bool) {
+    /// Takes a burst, and returns true, if it is the next one of its publisher. On a node that `was_held_up` by a
+    /// stall, every burst counts as late.
+    pub fn accept(&mut self, now: Instant, burst: Arc<Burst>, was_held_up: bool) -> bool {
         let inbox = self.of(now, burst.publisher);
         if burst.number != inbox.expected {
-            return;
+            return false;
         }
         inbox.expected = inbox.expected.saturating_add(1);
-        self.owes_acknowledgement |= burst.acknowledgements > 0 && burst.publisher.node != self.me;
+        if burst.publisher.node != self.me {
+            self.owes_acknowledgement |= burst.acknowledgements > 0;
+            self.relays.keep(now, &burst);
+        }
         // A burst that is in time must not overtake the late ones.
         if burst.age.is_zero() && !was_held_up && self.held_until.is_none() {
-            return self.make_ready(Arc::clone(&burst.messages), Duration::ZERO);
+            self.make_ready(Arc::clone(&burst.messages), Duration::ZERO);
+        } else {
+            self.held_bytes += burst.bytes();
+            self.of(now, burst.publisher).held.push_back((burst, now));
+            self.held_until.get_or_insert(now + HELD_FOR);
+            self.release_due(now);
         }
-        self.held_bytes += burst.bytes();
-        self.of(now, burst.publisher).held.push_back((burst, now));
-        self.held_until.get_or_insert(now + HELD_FOR);
-        self.release_due(now);
+        true
+    }
+
+    /// Like [`accept`](Self::accept), for a burst that a member relays. A member relays all that it has kept, in
+    /// order, so a missing burst before `relayed` is lost. That is no gap if this node has never had a burst of
+    /// that publisher: this node may have started since.
+    pub fn accept_relay(
+        &mut self,
+        now: Instant,
+        carrier: Arc<Burst>,
+        relayed: Arc<Burst>,
+        was_held_up: bool,
+    ) {
+        if self.accept(now, carrier, was_held_up) && relayed.publisher.node != self.me {
+            let is_known = self.of(now, relayed.publisher).expected > 0;
+            self.skip_to(
+                now,
+                relayed.publisher,
+                relayed.number,
+                is_known.then_some(relayed.age),
+            );
+            self.accept(now, relayed, was_held_up);
+        }
+    }
+
+    /// The bursts of the nodes that cannot be reached, which this node must relay in this order.
+    pub fn take_relays(
+        &mut self,
+        now: Instant,
+        is_reachable: impl Fn(&NodeId) -> bool,
+    ) -> Vec<Arc<Burst>> {
+        self.relays.take_due(now, is_reachable)
     }
 
     /// Queues messages of this age for the subscribers, without any wait.
@@ -231,7 +270,7 @@ impl Inboxes {
     }
 
     /// Makes the bursts ready whose causes are ready, and all bursts if they have waited long enough.
-    pub fn release_due(&mut self, now: Instant) {
+    fn release_due(&mut self, now: Instant) {
         let Some(until) = self.held_until else {
             return;
         };
@@ -242,7 +281,13 @@ impl Inboxes {
         }
     }
 
-    /// When to call [`release_due`](Self::release_due).
+    /// Ends the waits that are over. Returns whether there are [bursts to relay](Self::take_relays).
+    pub fn handle_timeout(&mut self, now: Instant, is_reachable: impl Fn(&NodeId) -> bool) -> bool {
+        self.release_due(now);
+        self.relays.handle_timeout(now, is_reachable)
+    }
+
+    /// When to call [`handle_timeout`](Self::handle_timeout) at the latest.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.held_until
     }

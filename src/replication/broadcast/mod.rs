@@ -3,9 +3,11 @@
 //! A node sends its messages in numbered [`Burst`]s to all reachable members at once, and keeps each burst in its
 //! [`Outbox`]. A receiver's [`Inboxes`] accept only the next number. From time to time, and on each
 //! new stream, the sender asks with a [`Probe`] how far a member has got, and sends the rest again
-//! (go-back-N). If the outbox has had to drop a message that a member lacks, the probe reports that gap.
+//! (go-back-N). If the outbox has had to drop a message that a member lacks, the probe reports that gap. If the
+//! sender fails, the members that have its bursts relay them.
 
 mod inboxes;
+mod relays;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -49,6 +51,13 @@ pub enum BroadcastMessage {
     Receipt(Receipt),
     /// What clients of the sender have published.
     Burst(Arc<Burst>),
+    /// A burst of a node that the sender has lost.
+    Relay {
+        /// An empty burst of the sender, whose number makes the relay as reliable as a burst.
+        carrier: Arc<Burst>,
+        /// The burst of the lost node.
+        relayed: Arc<Burst>,
+    },
 }
 
 /// The channel and the payload of each message of a burst.
@@ -60,6 +69,8 @@ pub struct Burst {
     publisher: Publisher,
     /// Each publisher numbers its bursts from 0.
     number: u64,
+    /// The publisher keeps no burst below this number, so its receivers need not either.
+    stable: u64,
     /// How long before this transmission the messages were published.
     age: Duration,
     /// The bursts of other nodes that the publisher has received since its previous burst.
@@ -80,6 +91,21 @@ pub struct NewBurst {
     pub acknowledgements: usize,
     /// The writes that the messages must not overtake.
     pub preceding: Frontier,
+    /// A burst of a lost node, which this burst carries.
+    pub relayed: Option<Arc<Burst>>,
+}
+
+impl BroadcastMessage {
+    /// A burst, with the burst that it carries.
+    pub fn of(burst: Arc<Burst>, relayed: Option<Arc<Burst>>) -> Self {
+        match relayed {
+            None => Self::Burst(burst),
+            Some(relayed) => Self::Relay {
+                carrier: burst,
+                relayed,
+            },
+        }
+    }
 }
 
 impl Burst {
@@ -129,6 +155,7 @@ impl NumberedMessage {
         Arc::new(Burst {
             publisher: Publisher { node, generation },
             number: self.number,
+            stable: 0,
             age: self.age,
             causes: self.causes.clone(),
             acknowledgements: 0,
@@ -207,21 +234,24 @@ pub struct Outbox {
 #[derive(Debug)]
 struct KeptBurst {
     burst: Arc<Burst>,
+    relayed: Option<Arc<Burst>>,
     published: Instant,
     preceding: Frontier,
 }
 
 impl KeptBurst {
     fn bytes(&self) -> usize {
-        size_of::<Self>() + self.burst.bytes() + self.preceding.len() * ANNOUNCED_BYTES
+        let relayed = self.relayed.as_ref().map_or(0, |burst| burst.bytes());
+        size_of::<Self>() + self.burst.bytes() + relayed + self.preceding.len() * ANNOUNCED_BYTES
     }
 
     fn repeat(&self, now: Instant, into: &mut Transmission) {
         for (id, dots) in &self.preceding {
             into.preceding.entry(*id).or_default().join(dots);
         }
-        let burst = self.burst.older_by(now.since(self.published));
-        into.messages.push(BroadcastMessage::Burst(burst));
+        let older = |burst: &Arc<Burst>| burst.older_by(now.since(self.published));
+        let (burst, relayed) = (older(&self.burst), self.relayed.as_ref().map(older));
+        into.messages.push(BroadcastMessage::of(burst, relayed));
     }
 }
 
@@ -275,6 +305,7 @@ impl Outbox {
         let burst = Arc::new(Burst {
             publisher: self.me,
             number: self.next,
+            stable: self.first(),
             age: Duration::ZERO,
             causes: new.causes,
             acknowledgements: new.acknowledgements,
@@ -282,6 +313,7 @@ impl Outbox {
         });
         let kept = KeptBurst {
             burst: Arc::clone(&burst),
+            relayed: new.relayed,
             published: now,
             preceding: new.preceding,
         };
@@ -489,8 +521,8 @@ mod tests {
 
         fn receive(&mut self, message: BroadcastMessage) {
             match message {
-                BroadcastMessage::Published(_) => unreachable!(),
-                BroadcastMessage::Burst(burst) => self.inboxes.accept(self.now, burst, false),
+                BroadcastMessage::Published(_) | BroadcastMessage::Relay { .. } => unreachable!(),
+                BroadcastMessage::Burst(burst) => _ = self.inboxes.accept(self.now, burst, false),
                 BroadcastMessage::Probe(probe) => {
                     let receipt = self.inboxes.answer(self.now, SENDER, &probe);
                     self.under_way.push_back(BroadcastMessage::Receipt(receipt));
@@ -699,6 +731,50 @@ mod tests {
         }
     }
 
+    /// The member has got a random part of the bursts of the node that fails.
+    #[test]
+    fn the_relays_of_one_member_replace_the_bursts_of_a_node_that_has_failed() {
+        for seed in 0..300 {
+            let (mut rng, mut inboxes) = (SmallRng::seed_from_u64(seed), Inboxes::new(MEMBER));
+            let [mut failed, mut relaying, other] = published_in_turn(&mut rng);
+            failed.waiting.truncate(rng.random_range(0..10));
+            for burst in failed
+                .waiting
+                .into_iter()
+                .chain(other.waiting)
+                .chain(relaying.waiting)
+            {
+                inboxes.accept(Instant::ZERO, burst, true);
+            }
+            for relayed in (relaying.inboxes).take_relays(Instant::ZERO, |id| *id != PUBLISHERS[0])
+            {
+                let carrier = relaying.outbox.add(Instant::ZERO, NewBurst::default());
+                inboxes.accept_relay(Instant::ZERO, carrier, relayed, true);
+            }
+            let all = Vec::from_iter((0..100).map(Some));
+            assert_eq!(take_numbers(&mut inboxes), all, "{seed}");
+        }
+    }
+
+    #[test]
+    fn a_relay_that_skips_bursts_is_a_gap_unless_the_publisher_is_unknown() {
+        let mut failed = Outbox::new(PUBLISHERS[0], 7);
+        let [first, _, third] =
+            [0, 1, 2].map(|number| failed.add(Instant::ZERO, numbered(number, &Bytes::new())));
+        for (known, numbers) in [
+            (Some(first), vec![Some(0), None, Some(2)]),
+            (None, vec![Some(2)]),
+        ] {
+            let mut inboxes = Inboxes::new(MEMBER);
+            if let Some(burst) = known {
+                inboxes.accept(Instant::ZERO, burst, false);
+            }
+            let carrier = outbox(7).add(Instant::ZERO, NewBurst::default());
+            inboxes.accept_relay(Instant::ZERO, carrier, Arc::clone(&third), false);
+            assert_eq!(take_numbers(&mut inboxes), numbers);
+        }
+    }
+
     #[test]
     fn the_loss_of_an_empty_burst_is_no_gap() {
         let mut pair = Pair::new();
@@ -720,7 +796,7 @@ mod tests {
                 inboxes.accept(Instant::ZERO, burst.older_by(age), false);
             }
             assert_eq!(inboxes.ready_count() == count, age.is_zero());
-            inboxes.release_due(Instant::ZERO + inboxes::HELD_FOR);
+            inboxes.handle_timeout(Instant::ZERO + inboxes::HELD_FOR, |_| true);
             assert_eq!(
                 (inboxes.ready_count(), inboxes.poll_timeout()),
                 (count, None)

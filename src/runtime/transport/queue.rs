@@ -232,7 +232,9 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Forward(forward) => forward.request.bytes(),
         PeerMessage::Ran(_, reply) | PeerMessage::RanFor(.., reply) => reply.bytes(),
         PeerMessage::Forwarded(_, reply) => reply.as_ref().map_or(0, |reply| reply.bytes()),
-        PeerMessage::Broadcast(BroadcastMessage::Burst(burst)) => burst.bytes(),
+        PeerMessage::Broadcast(
+            BroadcastMessage::Burst(burst) | BroadcastMessage::Relay { relayed: burst, .. },
+        ) => burst.bytes(),
         PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Group(message) => message.bytes(),

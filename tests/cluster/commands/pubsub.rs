@@ -309,6 +309,23 @@ fn a_short_pause_of_their_node_keeps_messages_in_order() {
 }
 
 #[test]
+fn the_messages_of_a_node_that_dies_reach_a_node_that_was_paused() {
+    let mut cluster = Cluster::start(3);
+    let mut listener = Listener::new(&cluster.nodes[2], &["SUBSCRIBE", "news"]);
+    listener.await_link(|| drop(publish(&cluster.nodes[0], "news", "are you there?")));
+    pause_last_node(&cluster);
+    let numbers = Vec::from_iter((0..10).map(|number| number.to_string()));
+    for (at, number) in numbers.iter().enumerate() {
+        publish(&cluster.nodes[at % 2], "news", number);
+    }
+    cluster.nodes[0].kill();
+    cluster.nodes[2].signal("CONT");
+    for number in &numbers {
+        listener.expect(&["message", "news", number]);
+    }
+}
+
+#[test]
 fn a_subscriber_is_disconnected_if_its_node_has_missed_more_than_is_kept() {
     let cluster = Cluster::start(3);
     let (steady, paused) = (&cluster.nodes[0], &cluster.nodes[2]);

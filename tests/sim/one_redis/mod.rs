@@ -418,6 +418,31 @@ fn the_own_message_of_a_woken_node_must_follow_the_late_ones() {
     });
 }
 
+/// A client publishes through two nodes in turn, and one of these dies before the third node wakes.
+#[test]
+fn the_messages_of_a_dead_node_must_be_relayed() {
+    const RELAYED: &str = "messages_outlive_their_node";
+    notices(
+        RELAYED,
+        with(InjectedFault::RelayNothing, quiet()),
+        |world| {
+            let [first, second, node] = world.warm_up()?;
+            let length = Duration::from_secs(7);
+            world.step(Fault::Pause { node, length });
+            let sent = Vec::from_iter((0..50).map(|number| Bytes::from(vec![number])));
+            for (payload, through) in sent.iter().zip([first, second].into_iter().cycle()) {
+                world.publish(through, payload);
+                world.pass(100)?;
+            }
+            world.crash(first, Disk::Kept);
+            world.pass(4_000)?;
+            let is_whole = world.delivered_at(node).eq(&sent);
+            world.step(Fault::Start { node: first });
+            world.demand(RELAYED, is_whole)
+        },
+    );
+}
+
 #[test]
 fn a_woken_node_does_not_wait_for_a_member_that_has_died() {
     let story = |world: &mut World| {

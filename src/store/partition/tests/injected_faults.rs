@@ -19,7 +19,7 @@ use crate::partition::DeltaAnswer;
 
 impl InjectedFault {
     /// Each fault with its counterexample on the protocol page and the rule that it breaks.
-    const CATALOGUE: [(Self, &'static str, &'static str); 137] = [
+    const CATALOGUE: [(Self, &'static str, &'static str); 138] = [
         (Self::ReuseActorAfterCrash, "N01", "R1"),
         (Self::ReuseActorAfterDiskLoss, "N01w", "R1"),
         (Self::PushClaimsItsContext, "N02", "R2"),
@@ -157,6 +157,7 @@ impl InjectedFault {
         (Self::AwaitLatestSnapshot, "N146", "R108"),
         (Self::IgnoreCauses, "N147", "R109"),
         (Self::DeliverOwnAtOnce, "N148", "R110"),
+        (Self::RelayNothing, "N149", "R111"),
     ];
 
     /// The faults of partitions that the simulator's keys can show, in the order of the catalogue.

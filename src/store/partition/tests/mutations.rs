@@ -118,6 +118,7 @@ fn story(mutation: InjectedFault) -> (&'static str, Story) {
         | InjectedFault::SendMessagesOnce
         | InjectedFault::IgnoreCauses
         | InjectedFault::DeliverOwnAtOnce
+        | InjectedFault::RelayNothing
         | InjectedFault::AwaitLatestSnapshot
         | InjectedFault::AwaitPrimaryInIsolation
         | InjectedFault::RunAbandonedRequests
