@@ -19,8 +19,8 @@ use netdb_core::clock::{Dot, DotSet, NodeId, VersionVector};
 use netdb_core::machine::{Instant, Now};
 use netdb_core::placement::{PartitionId, SYSTEM};
 use netdb_replication::{
-    BroadcastMessage, Burst, BurstMessages, Call, Effect, Frontier, Inboxes, NewBurst, Ordered,
-    Outbox, PeerMessage, PrimaryMessage, Rank, ReadyBurst, Transmission,
+    BroadcastMessage, BurstMessages, Call, Effect, Frontier, Inboxes, NewBurst, Ordered, Outbox,
+    PeerMessage, PrimaryMessage, Rank, ReadyBurst, Transmission,
 };
 use netdb_store::InjectedFault;
 
@@ -100,18 +100,26 @@ impl Announcer {
         writes
     }
 
+    /// Whether there is no other node to publish to, now or later.
+    pub fn is_alone(&self) -> bool {
+        let view = self.copies.view();
+        view.members.is_empty() && view.reachable.is_empty()
+    }
+
     /// Sends what clients of this node publish to its subscribers and to every reachable member, and keeps it for
-    /// the other members. `is_heard_here` says whether this node has subscribers for any of the messages. The caller
-    /// must carry out the effects before it publishes or [transmits](Self::transmit) again.
+    /// the other members. `is_heard_here` says whether this node has subscribers for any of the messages. The members
+    /// count theirs for a `survey`. The caller must carry out the effects before it publishes or
+    /// [transmits](Self::transmit) again.
     pub fn publish(
         &self,
         now: Now,
         messages: BurstMessages,
         is_heard_here: bool,
+        survey: Option<u64>,
         effects: &mut Vec<Effect>,
     ) {
         let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
-        if view.members.is_empty() && view.reachable.is_empty() {
+        if self.is_alone() {
             return self.deliver_unnumbered(call, messages);
         }
         // With this node, so many members are a majority. A node that has just woken is about to get its links back.
@@ -129,11 +137,11 @@ impl Announcer {
             preceding: self.take_unannounced(),
             ..NewBurst::default()
         };
-        self.broadcast(call, new);
+        self.broadcast(call, new, survey);
     }
 
     /// Adds the causes to a burst of this node, and sends the burst.
-    fn broadcast(&self, call: &mut Call<'_>, mut new: NewBurst) {
+    fn broadcast(&self, call: &mut Call<'_>, mut new: NewBurst, survey: Option<u64>) {
         let (now, writes, relayed) = (call.now().mono, new.preceding.clone(), new.relayed.clone());
         new.causes = self.inboxes.lock().take_causes();
         (new.causes).retain(|_| !self.copies.breaks(InjectedFault::IgnoreCauses));
@@ -141,22 +149,23 @@ impl Announcer {
         let burst = outbox.add(now, new);
         call.extend(outbox.hasten_probes(now).then_some(Effect::TakeIn));
         drop(outbox);
-        let message = BroadcastMessage::of(Arc::clone(&burst), relayed);
+        let message = match survey {
+            Some(survey) => BroadcastMessage::Counted {
+                burst: Arc::clone(&burst),
+                survey,
+            },
+            None => BroadcastMessage::of(Arc::clone(&burst), relayed),
+        };
         for &to in &self.copies.view().reachable {
             send(call, to, writes.clone(), [message.clone()]);
         }
-        self.accept(call, burst);
+        let was_held_up = self.copies.leases().was_held_up(now);
+        self.with_inboxes(call, |inboxes| inboxes.accept(now, burst, was_held_up));
     }
 
     /// Has messages delivered that are no part of the broadcast.
     pub(crate) fn deliver_unnumbered(&self, call: &mut Call<'_>, messages: BurstMessages) {
         self.with_inboxes(call, |of| of.make_ready(messages, Duration::ZERO));
-    }
-
-    fn accept(&self, call: &mut Call<'_>, burst: Arc<Burst>) {
-        let now = call.now().mono;
-        let was_held_up = self.copies.leases().was_held_up(now);
-        self.with_inboxes(call, |inboxes| inboxes.accept(now, burst, was_held_up));
     }
 
     /// Sends what is due: relays, an acknowledgement, the bursts that members lack, and probes. The caller must carry
@@ -176,10 +185,10 @@ impl Announcer {
                 relayed: Some(relayed),
                 ..NewBurst::default()
             };
-            self.broadcast(call, new);
+            self.broadcast(call, new, None);
         }
         if self.inboxes.lock().owes_acknowledgement() {
-            self.broadcast(call, NewBurst::default());
+            self.broadcast(call, NewBurst::default(), None);
         }
         if self.copies.breaks(InjectedFault::SendMessagesOnce) {
             return;
@@ -203,15 +212,23 @@ impl Announcer {
     /// Handles a peer's message of the broadcast.
     pub(crate) fn receive(&self, call: &mut Call<'_>, from: NodeId, message: BroadcastMessage) {
         let now = call.now().mono;
+        let was_held_up = self.copies.leases().was_held_up(now);
+        let accept = |inboxes: &mut Inboxes, burst| _ = inboxes.accept(now, burst, was_held_up);
         match message {
-            BroadcastMessage::Published(message) => self.accept(call, message.to_burst(from)),
-            BroadcastMessage::Burst(burst) => self.accept(call, burst),
-            BroadcastMessage::Relay { carrier, relayed } => {
-                let was_held_up = self.copies.leases().was_held_up(now);
-                self.with_inboxes(call, |inboxes| {
-                    inboxes.accept_relay(now, carrier, relayed, was_held_up)
-                });
+            BroadcastMessage::Published(message) => {
+                self.with_inboxes(call, |of| accept(of, message.to_burst(from)))
             }
+            BroadcastMessage::Burst(burst) => self.with_inboxes(call, |of| accept(of, burst)),
+            BroadcastMessage::Counted { burst, survey } => self.with_inboxes(call, |of| {
+                of.count(from, survey, Arc::clone(burst.messages()));
+                accept(of, burst);
+            }),
+            BroadcastMessage::Recount { messages, survey } => {
+                self.with_inboxes(call, |of| of.count(from, survey, messages))
+            }
+            BroadcastMessage::Relay { carrier, relayed } => self.with_inboxes(call, |of| {
+                of.accept_relay(now, carrier, relayed, was_held_up)
+            }),
             BroadcastMessage::Probe(probe) => {
                 let receipt = self.with_inboxes(call, |inboxes| inboxes.answer(now, from, &probe));
                 send(call, from, Vec::new(), [BroadcastMessage::Receipt(receipt)]);
@@ -310,12 +327,12 @@ mod tests {
         let node: Node = Node::open(&params(me), &engine, rng, now).unwrap();
         let messages = BurstMessages::from([("news".into(), "hello".into())]);
         let mut effects = Vec::new();
-        (node.announcer()).publish(now, Arc::clone(&messages), true, &mut effects);
+        (node.announcer()).publish(now, Arc::clone(&messages), true, None, &mut effects);
         assert_eq!(effects, [Effect::Deliver(1)], "nobody is within reach");
 
         node.cluster().reach(now, peers.into(), &mut Vec::new());
         effects.clear();
-        (node.announcer()).publish(now, Arc::clone(&messages), true, &mut effects);
+        (node.announcer()).publish(now, Arc::clone(&messages), true, None, &mut effects);
         let burst_of = |outbox: &mut Outbox| {
             let burst = outbox.add(
                 now.mono,

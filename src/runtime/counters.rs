@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use netdb_core::object::CollectionKind;
-use netdb_node::replication::{BroadcastMessage, PeerMessage};
+use netdb_node::replication::PeerMessage;
 use netdb_node::request::{Reply, Request};
 
 use crate::system::striped::Striped;
@@ -169,7 +169,7 @@ impl Counters {
     pub(super) fn dropped(&self, message: &PeerMessage) {
         match message {
             PeerMessage::Push { .. } => self.pushes_dropped.one(),
-            PeerMessage::Broadcast(BroadcastMessage::Burst(burst)) => {
+            PeerMessage::Broadcast(message) if let Some(burst) = message.published() => {
                 self.published_dropped.add(burst.messages().len())
             }
             _ => self.messages_dropped.one(),

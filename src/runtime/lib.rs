@@ -133,7 +133,7 @@ pub use operator::merge::MergeView;
 pub use operator::regions::{RegionView, RegionsView};
 pub use operator::replica_count::ReplicasView;
 pub use pending_keys::KeyAccess;
-pub use plane::burst::OpenBurst;
+pub use plane::burst::{BurstAudience, OpenBurst};
 pub use plane::commits::CommandLock;
 pub use plane::turn::Turn;
 pub use profile::NodeProfile;

@@ -19,6 +19,11 @@ pub trait Listener: Send + Sync {
     /// How many subscriptions a message to this channel would reach now.
     fn receivers(&self, channel: &Bytes) -> usize;
 
+    /// Whether the subscriptions also count for a `PUBLISH` on another node. Those of Redis clients do.
+    fn counts_for_peers(&self) -> bool {
+        false
+    }
+
     /// Passes a message to the subscriptions that [precede](Subscribed::precedes) it.
     fn deliver(&self, channel: &Bytes, payload: &Bytes, age: Duration);
 
@@ -76,6 +81,17 @@ impl Messages {
         (listeners.iter())
             .map(|(_, listener)| listener.receivers(channel))
             .sum()
+    }
+
+    /// How many subscriptions on this node each of another node's messages would reach now.
+    pub(crate) fn counts_for_peer(&self, messages: &[(Bytes, Bytes)]) -> Vec<u64> {
+        let (listeners, mut counts) = (self.listeners.read(), Vec::with_capacity(messages.len()));
+        for alike in messages.chunk_by(|one, next| one.0 == next.0) {
+            let counting = listeners.iter().filter(|(_, of)| of.counts_for_peers());
+            let count: usize = counting.map(|(_, of)| of.receivers(&alike[0].0)).sum();
+            counts.extend(alike.iter().map(|_| count as u64));
+        }
+        counts
     }
 
     /// Passes messages of this age to all listeners.

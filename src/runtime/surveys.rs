@@ -15,12 +15,14 @@
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
 use netdb_core::clock::NodeId;
 use netdb_gossip::membership::State;
-use netdb_node::replication::{PeerMessage, SurveyMessage};
+use netdb_node::replication::{BroadcastMessage, BurstMessages, PeerMessage, SurveyMessage};
 use netdb_node::{Node, Punctuality};
 use parking_lot::{Mutex, RwLock};
 use rand::RngExt;
@@ -88,6 +90,10 @@ pub struct SurveyReturn {
 }
 
 impl Survey {
+    pub(crate) fn id(&self) -> u64 {
+        self.id
+    }
+
     /// Waits for the members with [full patience](Patience::Full).
     pub async fn result(self) -> SurveyResult {
         self.result_with(Patience::Full).await
@@ -126,8 +132,7 @@ impl SurveyReturn {
 
     /// Sends the answer; none if the question was not understood.
     pub fn send(self, answer: Option<Bytes>) {
-        let Self { surveys, asker, id } = self;
-        surveys.send(asker, SurveyMessage::Answer { id, answer });
+        self.surveys.answer(self.asker, self.id, answer);
     }
 }
 
@@ -143,7 +148,9 @@ pub struct Surveys {
     members: Arc<Members>,
     links: Arc<Links>,
     counters: Arc<Counters>,
-    table: Mutex<SurveyTable>,
+    /// Each entry ends with its survey, so there are no more entries than waiting commands.
+    open: Mutex<BTreeMap<u64, OpenSurvey>>,
+    next_id: AtomicU64,
     /// When something last came from each member. A member whose stream has ended, or that a survey has given
     /// up for its silence, is missing until it sends again.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
@@ -151,15 +158,8 @@ pub struct Surveys {
     respondent: RwLock<Option<Respondent>>,
 }
 
-/// The open surveys. Each entry ends with its survey, so there are no more entries than waiting
-/// commands.
-struct SurveyTable {
-    open: BTreeMap<u64, OpenSurvey>,
-    last_id: u64,
-}
-
 struct OpenSurvey {
-    question: Bytes,
+    question: PeerMessage,
     awaited: Awaitees,
     /// The members that have got a new stream since the question was last sent.
     relinked: Awaitees,
@@ -177,17 +177,14 @@ impl Surveys {
             counters,
             ..
         } = base.clone();
-        // The first id is random, so that late answers to an earlier start match no survey.
-        let table = Mutex::new(SurveyTable {
-            open: BTreeMap::new(),
-            last_id: rand::rng().random(),
-        });
         Self {
             node,
             members,
             links,
             counters,
-            table,
+            open: Mutex::default(),
+            // The first id is random, so that late answers to an earlier start match no survey.
+            next_id: AtomicU64::new(rand::rng().random()),
             heard: Mutex::default(),
             respondent: RwLock::default(),
         }
@@ -209,7 +206,7 @@ impl Surveys {
 
     /// Notes that a stream to or from a member is new, so the former one may have lost questions and answers.
     pub(crate) fn note_relinked(&self, member: NodeId) {
-        for open in self.table.lock().open.values_mut() {
+        for open in self.open.lock().values_mut() {
             if !open.relinked.contains(&member) {
                 open.relinked.push(member);
             }
@@ -218,28 +215,27 @@ impl Surveys {
 
     /// Repeats the question of a survey to the awaited members that have a new stream.
     fn ask_again(&self, id: u64) {
-        let mut table = self.table.lock();
-        let Some(open) = table.open.get_mut(&id) else {
+        let mut surveys = self.open.lock();
+        let Some(open) = surveys.get_mut(&id) else {
             return;
         };
         for member in std::mem::take(&mut open.relinked) {
             if open.awaited.contains(&member) {
-                let question = open.question.clone();
-                self.send(member, SurveyMessage::Question { id, question });
+                self.send(member, open.question.clone());
             }
         }
     }
 
     /// Ends a survey, and returns the answers that have come.
     fn close(&self, id: u64) -> Vec<Bytes> {
-        let open = self.table.lock().open.remove(&id);
+        let open = self.open.lock().remove(&id);
         open.map(|open| open.answers).unwrap_or_default()
     }
 
     /// Notes an answer, or that there will be none.
     fn settle(&self, id: u64, member: NodeId, answer: Option<Bytes>) {
-        let mut table = self.table.lock();
-        let open = table.open.get_mut(&id);
+        let mut surveys = self.open.lock();
+        let open = surveys.get_mut(&id);
         let Some(open) = open.filter(|open| open.awaited.contains(&member)) else {
             return;
         };
@@ -257,8 +253,47 @@ impl Surveys {
         is_asked: impl Fn(&NodeId) -> bool,
         question: impl FnOnce() -> Bytes,
     ) -> Option<Survey> {
-        let is_waking = (self.node.copies().leases()).is_waking_at(self.members.clock().now().mono);
-        let members: Awaitees = if is_waking {
+        let question = |id| {
+            PeerMessage::Survey(SurveyMessage::Question {
+                id,
+                question: question(),
+            })
+        };
+        let mut survey = self.open(is_asked, question)?;
+        let (members, question) = {
+            let open = &self.open.lock()[&survey.id];
+            (open.awaited.clone(), open.question.clone())
+        };
+        for member in members {
+            if !self.send(member, question.clone()) && !self.is_waking() {
+                self.settle(survey.id, member, None);
+                survey.unsent +=
+                    usize::from(self.may_answer(member, Patience::Full, Duration::ZERO));
+            }
+        }
+        Some(survey)
+    }
+
+    /// Awaits the members' counts of the receivers of messages. The caller sends the question with the messages.
+    pub(crate) fn await_counts(self: &Arc<Self>, messages: &BurstMessages) -> Option<Survey> {
+        let messages = Arc::clone(messages);
+        self.open(
+            |_| true,
+            |survey| PeerMessage::Broadcast(BroadcastMessage::Recount { messages, survey }),
+        )
+    }
+
+    fn is_waking(&self) -> bool {
+        (self.node.copies().leases()).is_waking_at(self.members.clock().now().mono)
+    }
+
+    /// Begins to await answers. `question` makes the message for a new stream from the id of the survey.
+    fn open(
+        self: &Arc<Self>,
+        is_asked: impl Fn(&NodeId) -> bool,
+        question: impl FnOnce(u64) -> PeerMessage,
+    ) -> Option<Survey> {
+        let members: Awaitees = if self.is_waking() {
             let roster = self.members.snapshot();
             let active = (roster.members.iter()).filter(|(_, member)| member.state.is_active());
             let others = active.map(|(id, _)| *id).filter(|id| *id != roster.me.id);
@@ -271,49 +306,37 @@ impl Surveys {
         if members.is_empty() {
             return None;
         }
-        let question = question();
+        let id = self.next_id.fetch_add(1, Relaxed);
         let (wake, woken) = oneshot::channel();
         let open = OpenSurvey {
-            question: question.clone(),
-            awaited: members.clone(),
+            question: question(id),
+            awaited: members,
             relinked: Awaitees::new(),
             answers: Vec::new(),
             wake: Some(wake),
         };
-        let mut table = self.table.lock();
-        let id = table.last_id.wrapping_add(1);
-        table.last_id = id;
-        table.open.insert(id, open);
-        drop(table);
-        let mut unsent = 0;
-        for member in members {
-            let question = question.clone();
-            if !self.send(member, SurveyMessage::Question { id, question }) && !is_waking {
-                self.settle(id, member, None);
-                unsent += usize::from(self.may_answer(member, Patience::Full, Duration::ZERO));
-            }
-        }
+        self.open.lock().insert(id, open);
         Some(Survey {
             surveys: self.clone(),
             id,
             woken,
             stopwatch: self.stopwatch(),
-            unsent,
+            unsent: 0,
         })
     }
 
-    /// Sends an empty question. A member answers that when it has handled all that this node has sent before.
-    pub fn barrier(self: &Arc<Self>) -> Option<Survey> {
-        self.ask(|_| true, Bytes::new)
+    /// Answers the survey `id` of a member; with none if the question was not understood.
+    pub(crate) fn answer(&self, asker: NodeId, id: u64, answer: Option<Bytes>) {
+        self.send(
+            asker,
+            PeerMessage::Survey(SurveyMessage::Answer { id, answer }),
+        );
     }
 
     /// Handles a member's question or answer.
     pub(crate) fn receive(self: &Arc<Self>, from: NodeId, message: SurveyMessage) {
         match message {
             SurveyMessage::Answer { id, answer } => self.settle(id, from, answer),
-            SurveyMessage::Question { id, question } if question.is_empty() => {
-                self.send(from, SurveyMessage::Answer { id, answer: None });
-            }
             SurveyMessage::Question { id, question } => {
                 let back = SurveyReturn {
                     surveys: self.clone(),
@@ -330,8 +353,8 @@ impl Surveys {
     }
 
     /// Returns whether the link has taken the message.
-    fn send(&self, to: NodeId, message: SurveyMessage) -> bool {
-        let sent = self.links.send(to, PeerMessage::Survey(message));
+    fn send(&self, to: NodeId, message: PeerMessage) -> bool {
+        let sent = self.links.send(to, message);
         sent.inspect_err(|message| self.counters.dropped(message))
             .is_ok()
     }
@@ -373,7 +396,7 @@ impl Surveys {
     /// Stops awaiting the members that cannot answer a survey, so that the last answer of the others ends
     /// the survey. Returns how many members are still awaited.
     fn give_up_failed(&self, id: u64, patience: Patience, waited: Duration) -> usize {
-        let awaited = (self.table.lock().open.get(&id)).map(|open| open.awaited.clone());
+        let awaited = (self.open.lock().get(&id)).map(|open| open.awaited.clone());
         let mut alive = 0;
         for member in awaited.into_iter().flatten() {
             self.give_up_if_silent(member, waited);

@@ -489,6 +489,7 @@ fn reads_after_a_message_wait_for_the_decision_before_it() {
                 now,
                 [("changed".into(), "key".into())].into(),
                 false,
+                None,
                 effects,
             );
         });

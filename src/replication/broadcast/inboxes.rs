@@ -38,6 +38,16 @@ pub enum ReadyBurst {
         /// How long ago the messages were published, at least. Later subscriptions do not get them.
         age: Duration,
     },
+    /// A publisher asks how many subscriptions its messages reach. They are counted before the delivery, because a
+    /// subscriber may leave as soon as it has a message. The answer must leave after the delivery.
+    Count {
+        /// The node that asks.
+        sender: NodeId,
+        /// The survey that gets the answer.
+        survey: u64,
+        /// The messages.
+        messages: BurstMessages,
+    },
     /// This node will never get some messages.
     Gap {
         /// The node that has published the messages.
@@ -197,6 +207,15 @@ impl Inboxes {
             self.ready
                 .push_back(ReadyBurst::Published { messages, age });
         }
+    }
+
+    /// Has the subscribers of a sender's messages counted, even if the messages themselves must wait.
+    pub fn count(&mut self, sender: NodeId, survey: u64, messages: BurstMessages) {
+        self.ready.push_back(ReadyBurst::Count {
+            sender,
+            survey,
+            messages,
+        });
     }
 
     /// Answers a probe, and skips the bursts that the sender cannot repeat.

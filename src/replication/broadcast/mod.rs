@@ -58,10 +58,29 @@ pub enum BroadcastMessage {
         /// The burst of the lost node.
         relayed: Arc<Burst>,
     },
+    /// A burst whose publishers wait for the number of subscriptions that each message reaches.
+    Counted {
+        /// The burst.
+        burst: Arc<Burst>,
+        /// The survey that gets the answer.
+        survey: u64,
+    },
+    /// Repeats the question of a [counted](Self::Counted) burst on a new stream, and delivers nothing.
+    Recount {
+        /// The messages of the burst.
+        messages: BurstMessages,
+        /// The survey that gets the answer.
+        survey: u64,
+    },
 }
 
 /// The channel and the payload of each message of a burst.
 pub type BurstMessages = Arc<[(Bytes, Bytes)]>;
+
+fn bytes_of(messages: &[(Bytes, Bytes)]) -> usize {
+    let texts = (messages.iter()).map(|(channel, payload)| channel.len() + payload.len());
+    size_of_val(messages) + texts.sum::<usize>()
+}
 
 /// Messages that were published together, as those of a pipeline are.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +115,24 @@ pub struct NewBurst {
 }
 
 impl BroadcastMessage {
+    /// What clients have published, if this message brings that to the receiver.
+    pub fn published(&self) -> Option<&Burst> {
+        match self {
+            Self::Burst(burst)
+            | Self::Counted { burst, .. }
+            | Self::Relay { relayed: burst, .. } => Some(burst),
+            _ => None,
+        }
+    }
+
+    /// About how much memory the message takes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Recount { messages, .. } => bytes_of(messages),
+            other => other.published().map_or(0, Burst::bytes),
+        }
+    }
+
     /// A burst, with the burst that it carries.
     pub fn of(burst: Arc<Burst>, relayed: Option<Arc<Burst>>) -> Self {
         match relayed {
@@ -110,15 +147,13 @@ impl BroadcastMessage {
 
 impl Burst {
     /// The channel and the payload of each message.
-    pub fn messages(&self) -> &[(Bytes, Bytes)] {
+    pub fn messages(&self) -> &BurstMessages {
         &self.messages
     }
 
     /// About how much memory the burst takes.
-    pub fn bytes(&self) -> usize {
-        let texts = (self.messages.iter()).map(|(channel, payload)| channel.len() + payload.len());
-        let lists = size_of_val(&self.causes[..]) + size_of_val(&self.messages[..]);
-        size_of::<Self>() + lists + texts.sum::<usize>()
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + size_of_val(&self.causes[..]) + bytes_of(&self.messages)
     }
 
     /// The burst as it is sent again after `time`.
@@ -465,6 +500,7 @@ mod tests {
         Vec::from_iter(ready.flat_map(|ready| match ready {
             ReadyBurst::Published { messages, .. } => messages.iter().map(number).collect(),
             ReadyBurst::Gap { .. } => vec![None],
+            ReadyBurst::Count { .. } => unreachable!(),
         }))
     }
 
@@ -521,7 +557,6 @@ mod tests {
 
         fn receive(&mut self, message: BroadcastMessage) {
             match message {
-                BroadcastMessage::Published(_) | BroadcastMessage::Relay { .. } => unreachable!(),
                 BroadcastMessage::Burst(burst) => _ = self.inboxes.accept(self.now, burst, false),
                 BroadcastMessage::Probe(probe) => {
                     let receipt = self.inboxes.answer(self.now, SENDER, &probe);
@@ -532,6 +567,7 @@ mod tests {
                         self.transmit();
                     }
                 }
+                other => unreachable!("{other:?}"),
             }
             self.delivered.extend(take_numbers(&mut self.inboxes));
         }

@@ -276,11 +276,12 @@ impl DataPlane {
         }
     }
 
-    /// Publishes to every subscriber in the cluster. `is_heard_here` says whether some are on this node.
-    fn publish(&self, messages: BurstMessages, is_heard_here: bool) {
+    /// Publishes to every subscriber in the cluster. `is_heard_here` says whether some are on this node. The members
+    /// count theirs for a `survey`.
+    fn publish(&self, messages: BurstMessages, is_heard_here: bool, survey: Option<u64>) {
         let (now, mut effects) = (self.clock.now(), Vec::new());
         let sending = self.sending.lock();
-        (self.node.announcer()).publish(now, messages, is_heard_here, &mut effects);
+        (self.node.announcer()).publish(now, messages, is_heard_here, survey, &mut effects);
         // Other publishers need not wait while the subscribers here get the messages.
         let delivery = effects.pop_if(|last| matches!(last, Effect::Deliver(_)));
         self.execute(effects);
@@ -290,12 +291,12 @@ impl DataPlane {
 
     /// An empty burst of published messages.
     pub(crate) fn open_burst(&self) -> OpenBurst<'_> {
-        OpenBurst::new(self, &self.messages)
+        OpenBurst::new(self)
     }
 
     /// Passes the next bursts to the listeners.
     fn deliver(&self, count: usize) {
-        let _delivering = self.delivering.lock();
+        let (delivering, mut answers) = (self.delivering.lock(), Vec::new());
         for ready in self.node.announcer().take_ready(count) {
             match ready {
                 ReadyBurst::Published { messages, age } => self.messages.tell(&messages, age),
@@ -303,7 +304,19 @@ impl DataPlane {
                     self.tell_of_gap(sender);
                     self.messages.tell_gap(age);
                 }
+                ReadyBurst::Count {
+                    sender,
+                    survey,
+                    messages,
+                } => {
+                    answers.push((sender, survey, self.messages.counts_for_peer(&messages)));
+                }
             }
+        }
+        drop(delivering);
+        for (sender, survey, counts) in answers {
+            self.surveys
+                .answer(sender, survey, burst::answer_of(&counts));
         }
     }
 

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 use netdb_core::object::Row;
-use netdb_node::replication::{BroadcastMessage, PeerMessage, PrimaryMessage};
+use netdb_node::replication::{PeerMessage, PrimaryMessage};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -232,9 +232,7 @@ pub(crate) fn weight(message: &PeerMessage) -> usize {
         PeerMessage::Forward(forward) => forward.request.bytes(),
         PeerMessage::Ran(_, reply) | PeerMessage::RanFor(.., reply) => reply.bytes(),
         PeerMessage::Forwarded(_, reply) => reply.as_ref().map_or(0, |reply| reply.bytes()),
-        PeerMessage::Broadcast(
-            BroadcastMessage::Burst(burst) | BroadcastMessage::Relay { relayed: burst, .. },
-        ) => burst.bytes(),
+        PeerMessage::Broadcast(message) => message.bytes(),
         PeerMessage::Primary(message) => message.bytes(),
         PeerMessage::Survey(message) => message.bytes(),
         PeerMessage::Group(message) => message.bytes(),
@@ -261,7 +259,7 @@ pub(super) mod tests {
     use netdb_core::clock::NodeId;
     use netdb_core::machine::Instant;
     use netdb_core::placement::PartitionId;
-    use netdb_node::replication::{NewBurst, Outbox, PartitionHash, Reply};
+    use netdb_node::replication::{BroadcastMessage, NewBurst, Outbox, PartitionHash, Reply};
 
     use super::*;
 

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use netdb_config::USER_DEFAULT;
 use netdb_node::request::Consistency;
 use netdb_resp::Protocol;
-use netdb_runtime::CausalSession;
 use netdb_runtime::Handle;
+use netdb_runtime::{BurstAudience, CausalSession};
 
 use super::client_memory::AnswerAccount;
 use crate::access::identity::{Principal, UNSURE};
@@ -18,7 +18,7 @@ use crate::monitoring::Called;
 use crate::primary::coalescing::Coalescing;
 use crate::primary::outbox::ItemOutbox;
 use crate::primary::pipeline::PipelinedCall;
-use crate::pubsub::audience::{PendingAudience, SharedAudiences};
+use crate::pubsub::audience::SharedAudiences;
 use crate::pubsub::keyspace_events::{Events, OrderedEvents};
 use crate::pubsub::script_trace::ScriptTracer;
 use crate::pubsub::subscribers::SubscriptionKind;
@@ -101,7 +101,7 @@ pub struct Session {
     /// What a script has learnt of the subscribers on other nodes.
     pub audiences: Option<SharedAudiences>,
     /// The count that the last `PUBLISH` waits for.
-    pub pending_audience: Weak<PendingAudience>,
+    pub pending_audience: Weak<BurstAudience>,
     /// The options of `CLIENT TRACKING`, while it is on.
     pub tracked: Option<Tracked>,
     /// Keeps its keyspace events in order.

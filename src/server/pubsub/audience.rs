@@ -1,15 +1,12 @@
-//! What a session knows of the subscribers on other nodes, so that it need not ask for each message.
+//! What a script knows of the subscribers on other nodes, so that it need not ask for each message.
 
 use std::collections::HashMap;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use netdb_runtime::{Handle, Patience, Survey, SurveyResult};
+use netdb_runtime::SurveyResult;
 use parking_lot::{Mutex, MutexGuard};
-use tokio::sync::OnceCell;
 
 use super::mailbox::SHARD_MARK;
 use super::subscribers::SubscriptionKind;
@@ -91,81 +88,6 @@ impl KnownAudiences {
             let sum = self.channels.entry(channel).or_default();
             *sum = sum.saturating_add(count);
         }
-    }
-}
-
-/// A survey of one channel's receivers that is under way. Further messages of the pipeline to that
-/// channel share it: a connection reads nothing while a reply is pending, so the client sent them
-/// before the survey began.
-pub struct PendingAudience {
-    channel: Bytes,
-    survey: Mutex<Option<Survey>>,
-    count: OnceCell<u64>,
-    barrier: Arc<MessageBarrier>,
-}
-
-/// A question that follows the messages of a pipeline, to whichever channels. Its answers show that the members
-/// have passed those messages to their subscribers.
-struct MessageBarrier {
-    node: Handle,
-    is_sent: AtomicBool,
-    passed: OnceCell<()>,
-}
-
-impl MessageBarrier {
-    fn new(node: &Handle) -> Arc<Self> {
-        Arc::new(Self {
-            node: node.clone(),
-            is_sent: AtomicBool::new(false),
-            passed: OnceCell::new(),
-        })
-    }
-
-    async fn pass(&self) {
-        let first = || async {
-            self.is_sent.store(true, Relaxed);
-            if let Some(survey) = self.node.surveys().barrier() {
-                survey.result_with(Patience::ExceptStalling).await;
-            }
-        };
-        self.passed.get_or_init(first).await;
-    }
-}
-
-impl PendingAudience {
-    /// The session's `last` question if it is under way for this channel, or a new one. None if there
-    /// is no member to ask.
-    pub(super) fn ask(node: &Handle, last: &mut Weak<Self>, channel: &Bytes) -> Option<Arc<Self>> {
-        let earlier = (last.upgrade()).filter(|last| !last.barrier.is_sent.load(Relaxed));
-        if earlier
-            .as_ref()
-            .is_some_and(|earlier| earlier.channel == channel)
-        {
-            return earlier;
-        }
-        let survey = MemberQuestion::Receivers(channel.clone()).send(node)?;
-        let pending = Arc::new(Self {
-            channel: channel.clone(),
-            survey: Mutex::new(Some(survey)),
-            count: OnceCell::new(),
-            barrier: earlier
-                .map_or_else(|| MessageBarrier::new(node), |of| Arc::clone(&of.barrier)),
-        });
-        *last = Arc::downgrade(&pending);
-        Some(pending)
-    }
-
-    /// The number of receivers, as soon as these have the messages.
-    pub(super) async fn count(&self) -> u64 {
-        let first = || async {
-            self.barrier.pass().await;
-            let survey = self.survey.lock().take();
-            match survey {
-                Some(survey) => receivers(&survey.result_with(Patience::ExceptStalling).await),
-                None => 0,
-            }
-        };
-        *self.count.get_or_init(first).await
     }
 }
 

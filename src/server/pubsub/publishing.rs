@@ -1,17 +1,15 @@
 //! `PUBLISH`: when its message leaves, and how many subscriptions in the cluster it reaches.
 //!
-//! The question leaves before the message, on the same links. So a subscriber is counted if its
-//! subscription was acknowledged before, even if it leaves as soon as it has the message. A barrier follows
-//! the message, and the reply waits for both. So the client's next message cannot overtake through another node.
+//! Messages that follow each other in a pipeline share one [burst](OpenBurst), and one round trip for their counts.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use netdb_node::request::RequestError;
 use netdb_resp::Value;
-use netdb_runtime::{Handle, Listener, OpenBurst, Patience};
+use netdb_runtime::{BurstAudience, Handle, Listener, OpenBurst, Patience};
 
-use super::audience::{PendingAudience, receivers};
+use super::audience::receivers;
 use super::keyspace_events::Events;
 use crate::outcome::{Outcome, Wait};
 use crate::spec::{Body, CommandFlags, Context, ReplyMode};
@@ -34,8 +32,9 @@ pub fn publish(context: &mut Context<'_>, channel: Bytes, payload: Bytes) -> Out
     if is_atomic || !session.causal_session.has_pending_write() {
         let (burst, last) = (&mut context.burst, &mut session.pending_audience);
         let outcome = send(context.node, burst, last, channel, payload, asks);
-        // A client that listens gets its own message before the reply.
-        if is_atomic || session.subscriptions.mailbox().is_some() {
+        // A client that listens gets its own message before the reply. The next command must see whether a long
+        // message has crowded the links.
+        if is_atomic || burst.is_full() || session.subscriptions.mailbox().is_some() {
             burst.send();
         }
         return outcome;
@@ -90,12 +89,12 @@ fn is_silent(context: &Context<'_>, command: &[Bytes]) -> bool {
     !has_events && row.is_some_and(|row| matches!(row.body, Some(Body::InBatch(_))))
 }
 
-/// Adds a message to a burst, which must leave before the outcome is awaited. `last` is the survey that the
-/// message may share.
+/// Adds a message to a burst, which must leave before the outcome is awaited. `last` is set to the audience
+/// that the outcome waits for.
 fn send(
     node: &Handle,
     burst: &mut OpenBurst<'_>,
-    last: &mut Weak<PendingAudience>,
+    last: &mut Weak<BurstAudience>,
     channel: Bytes,
     payload: Bytes,
     asks: bool,
@@ -104,14 +103,14 @@ fn send(
     if node.lifecycle().is_stopping() {
         return Outcome::Known(Err(RequestError::ShuttingDown.into()));
     }
-    let pending = asks.then(|| PendingAudience::ask(node, last, &channel));
     let here = burst.push(channel, payload);
-    match pending.flatten() {
-        None => reply(here, 0).into(),
-        Some(pending) => Outcome::later(Wait::Replies, async move {
-            Ok(reply(here, pending.count().await))
-        }),
-    }
+    let Some((audience, place)) = asks.then(|| burst.count_last()).flatten() else {
+        return reply(here, 0).into();
+    };
+    *last = Arc::downgrade(&audience);
+    Outcome::later(Wait::Replies, async move {
+        Ok(reply(here, audience.count(place).await))
+    })
 }
 
 /// Publishes a message of a script. It is delivered only when the script has taken effect.

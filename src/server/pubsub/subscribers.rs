@@ -256,6 +256,10 @@ impl Subscribers {
 }
 
 impl Listener for Subscribers {
+    fn counts_for_peers(&self) -> bool {
+        true
+    }
+
     fn receivers(&self, channel: &Bytes) -> usize {
         let table = self.table.read();
         table

@@ -195,9 +195,8 @@ fn a_message_follows_those_that_were_answered_on_other_nodes() {
     }
 }
 
-/// A barrier for each channel would cost a round trip for each.
 #[test]
-fn the_messages_of_a_pipeline_share_their_burst_and_barrier() {
+fn the_messages_of_a_pipeline_share_their_burst_and_keep_their_counts() {
     const CHANNELS: u64 = 10_000;
     let cluster = Cluster::start(2);
     let node = &cluster.nodes[0];
@@ -205,13 +204,19 @@ fn the_messages_of_a_pipeline_share_their_burst_and_barrier() {
     for channel in 0..CHANNELS {
         encode_request(&["PUBLISH", &channel.to_string(), "x"], &mut burst);
     }
-    node.await_links(1);
+    let mut listener = Listener::new(&cluster.nodes[1], &["SUBSCRIBE", "7", "5000"]);
+    listener.await_link(|| drop(publish(node, "7", "are you there?")));
     let before = node.peer_messages_sent();
     publisher.stream.write_all(&burst).unwrap();
-    (0..CHANNELS).for_each(|_| publisher.expect(&["0"]));
-    // Each channel needs its question.
-    let further = node.peer_messages_sent() - before - CHANNELS;
-    assert!(further < CHANNELS / 2, "{further}");
+    for channel in 0..CHANNELS {
+        publisher.expect(&[if matches!(channel, 7 | 5_000) {
+            "1"
+        } else {
+            "0"
+        }]);
+    }
+    let sent = node.peer_messages_sent() - before;
+    assert!(sent < CHANNELS / 10, "{sent}");
 }
 
 #[test]

@@ -786,7 +786,7 @@ impl World {
     pub fn publish(&mut self, index: usize, payload: &Bytes) {
         let messages = [(payload.clone(), payload.clone())].into();
         self.with_data(index, |data, now, effects| {
-            data.announcer().publish(now, messages, true, effects)
+            data.announcer().publish(now, messages, true, None, effects)
         });
     }
 
