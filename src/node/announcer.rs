@@ -147,7 +147,7 @@ impl Announcer {
         (new.causes).retain(|_| !self.copies.breaks(InjectedFault::IgnoreCauses));
         let mut outbox = self.outbox.lock();
         let burst = outbox.add(now, new);
-        call.extend(outbox.hasten_probes(now).then_some(Effect::TakeIn));
+        let is_flooded = outbox.probe_if_flooded();
         drop(outbox);
         let message = match survey {
             Some(survey) => BroadcastMessage::Counted {
@@ -158,6 +158,9 @@ impl Announcer {
         };
         for &to in &self.copies.view().reachable {
             send(call, to, writes.clone(), [message.clone()]);
+        }
+        if is_flooded {
+            self.probe_and_repeat(call);
         }
         let was_held_up = self.copies.leases().was_held_up(now);
         self.with_inboxes(call, |inboxes| inboxes.accept(now, burst, was_held_up));
@@ -190,10 +193,16 @@ impl Announcer {
         if self.inboxes.lock().owes_acknowledgement() {
             self.broadcast(call, NewBurst::default(), None);
         }
+        self.probe_and_repeat(call);
+    }
+
+    /// Sends the probes that are due, and the bursts that members lack.
+    fn probe_and_repeat(&self, call: &mut Call<'_>) {
         if self.copies.breaks(InjectedFault::SendMessagesOnce) {
             return;
         }
-        let due = (self.outbox.lock()).take_due(now.mono, |id| view.reachable.contains(id));
+        let (view, now) = (self.copies.view(), call.now().mono);
+        let due = (self.outbox.lock()).take_due(now, |id| view.reachable.contains(id));
         for Transmission {
             to,
             preceding,

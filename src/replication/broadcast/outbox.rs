@@ -16,8 +16,9 @@ use crate::write_wait::Frontier;
 /// The time between two probes of a member with unconfirmed messages.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The members are probed at once after this many bytes of messages, so that a flood keeps little memory.
-pub(super) const PROBE_BYTES: usize = 512 * 1024;
+/// The members are probed at once after this many bytes of bursts. All nodes keep a burst until it is confirmed, and
+/// a flood is faster if that memory is still in the processor's cache.
+pub(super) const PROBE_BYTES: usize = 64 * 1024;
 
 /// About the memory of the dots that a burst announces for one partition.
 const ANNOUNCED_BYTES: usize = 256;
@@ -144,13 +145,22 @@ impl Outbox {
         burst
     }
 
-    /// Moves the next probes to `now` if much was added since the last ones. Returns whether it has.
-    pub fn hasten_probes(&mut self, now: Instant) -> bool {
-        let is_due = self.unprobed_bytes >= PROBE_BYTES && self.probe_at > Some(now);
+    /// Makes probes due if much was added since the last ones. Returns whether a [transmission](Self::take_due) is due.
+    pub fn probe_if_flooded(&mut self) -> bool {
+        let is_due = self.unprobed_bytes >= PROBE_BYTES;
         if is_due {
-            self.probe_at = Some(now);
+            self.unprobed_bytes = 0;
+            (self.receivers.values_mut()).for_each(|receiver| receiver.needs_probe = true);
         }
         is_due
+    }
+
+    /// Drops the bursts that all members have.
+    fn drop_confirmed(&mut self) {
+        let needed = self.receivers.values().map(|of| of.confirmed).min();
+        for _ in self.first()..needed.unwrap_or(self.next) {
+            self.drop_oldest();
+        }
     }
 
     fn drop_oldest(&mut self) {
@@ -184,7 +194,9 @@ impl Outbox {
         receiver.dropped.take_if(|_| receiver.confirmed >= first);
         // A probe of an earlier round left before the last repetition, which may still arrive.
         receiver.needs_repetition |= receipt.is_behind && receipt.round == receiver.round;
-        receiver.needs_repetition
+        let is_due = receiver.needs_repetition;
+        self.drop_confirmed();
+        is_due
     }
 
     /// When to call [`handle_timeout`](Self::handle_timeout).
@@ -198,11 +210,8 @@ impl Outbox {
             return false;
         }
         self.unprobed_bytes = 0;
-        let needed = self.receivers.values().map(|of| of.confirmed).min();
-        while let Some(oldest) = self.kept.front()
-            && (needed.is_none_or(|needed| oldest.burst.number < needed)
-                || now.since(oldest.published) > KEPT_FOR)
-        {
+        self.drop_confirmed();
+        while (self.kept.front()).is_some_and(|oldest| now.since(oldest.published) > KEPT_FOR) {
             self.drop_oldest();
         }
         self.kept.shrink_to(4 * self.kept.len());

@@ -182,12 +182,13 @@ fn a_flood_is_confirmed_without_a_wait_for_the_interval() {
     let (mut pair, payload) = (Pair::new(), Bytes::from(vec![0; PROBE_BYTES / 4]));
     for _ in 0..100 {
         pair.publish(&payload);
-        pair.outbox.hasten_probes(pair.now);
-        pair.pass(Duration::ZERO);
+        if pair.outbox.probe_if_flooded() {
+            pair.transmit();
+        }
         while let Some(message) = pair.under_way.pop_front() {
             pair.receive(message);
         }
-        assert!(pair.outbox.kept_bytes < 3 * PROBE_BYTES);
+        assert!(pair.outbox.kept_bytes < PROBE_BYTES);
     }
 }
 
