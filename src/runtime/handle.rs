@@ -220,6 +220,15 @@ impl Handle {
         0
     }
 
+    /// Like [`publish`](Self::publish), for several messages that may travel together.
+    pub fn publish_all(&self, messages: impl IntoIterator<Item = (Bytes, Bytes)>) {
+        match self.turn() {
+            Some(turn) => (messages.into_iter())
+                .for_each(|(channel, payload)| turn.publish(&channel, &payload)),
+            None => self.parts.plane.publish_all(messages),
+        }
+    }
+
     /// An empty burst, which publishes several messages together. It takes no part in a turn.
     pub fn open_burst(&self) -> OpenBurst<'_> {
         self.parts.plane.open_burst()

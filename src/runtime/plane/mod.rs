@@ -320,7 +320,8 @@ impl DataPlane {
         }
     }
 
-    fn publish_all(&self, messages: Vec<(Bytes, Bytes)>) {
+    /// Publishes messages in as few bursts as they fit in.
+    pub(crate) fn publish_all(&self, messages: impl IntoIterator<Item = (Bytes, Bytes)>) {
         let mut burst = self.open_burst();
         for (channel, payload) in messages {
             burst.push(channel, payload);

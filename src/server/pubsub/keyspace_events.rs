@@ -113,9 +113,7 @@ impl Events {
         event: &'static str,
         key: &Bytes,
     ) {
-        for (channel, payload) in self.messages(database, class, event, key) {
-            node.publish(&channel, &payload);
-        }
+        node.publish_all(self.messages(database, class, event, key));
     }
 
     /// The messages to publish when a key or its fields have expired, with their channels.
