@@ -194,6 +194,11 @@ impl Surveys {
         *self.respondent.write() = Some(respondent);
     }
 
+    /// How many surveys wait for answers.
+    pub(crate) fn waiting(&self) -> usize {
+        self.open.lock().len()
+    }
+
     /// Notes that bytes have arrived from a member.
     pub(crate) fn hear(&self, member: NodeId) {
         self.heard.lock().insert(member, Instant::now());

@@ -170,7 +170,8 @@ fn start_data(base: &BaseParts, parts: &Parts) -> io::Result<()> {
     tasks.supervise("fsync", plane.spawn_fsync(&tasks)?);
     tasks.spawn_vital("timer", plane.clone().run_timer());
     tasks.spawn_vital("decisions", requests.clone().run_decisions());
-    let waiting = move || requests.waiting();
+    let surveys = parts.surveys.clone();
+    let waiting = move || requests.waiting() + surveys.waiting();
     tasks.spawn_vital("flusher", links.run_flusher(node.clone(), waiting));
     tasks.spawn_vital("disk", store.clone().watch(node.clone()));
     tasks.spawn_vital("room", store.give_back(node));

@@ -209,7 +209,7 @@ impl PeerQueue {
 }
 
 /// Whether a message is a published one, or names the writes that a published message must not
-/// overtake. Surveys count too: nearly all ask for the receivers of a message, and come in the same
+/// overtake. Surveys count too: nearly all their messages answer a published one, and come in the same
 /// floods.
 fn is_for_subscribers(message: &PeerMessage) -> bool {
     match message {
