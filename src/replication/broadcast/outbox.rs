@@ -39,9 +39,9 @@ pub struct Transmission {
 pub struct Outbox {
     me: Publisher,
     /// The bursts up to `next`, without a gap.
-    pub(super) kept: VecDeque<KeptBurst>,
-    pub(super) kept_bytes: usize,
-    pub(super) next: u64,
+    kept: VecDeque<KeptBurst>,
+    kept_bytes: usize,
+    next: u64,
     receivers: BTreeMap<NodeId, Receiver>,
     probe_at: Option<Instant>,
     /// The bytes that were added since the last probes.
@@ -49,7 +49,7 @@ pub struct Outbox {
 }
 
 #[derive(Debug)]
-pub(super) struct KeptBurst {
+struct KeptBurst {
     burst: Arc<Burst>,
     relayed: Option<Arc<Burst>>,
     published: Instant,
@@ -96,6 +96,16 @@ impl Outbox {
             probe_at: None,
             unprobed_bytes: 0,
         }
+    }
+
+    #[cfg(test)]
+    pub(super) fn kept_bytes(&self) -> usize {
+        self.kept_bytes
+    }
+
+    #[cfg(test)]
+    pub(super) fn next_number(&self) -> u64 {
+        self.next
     }
 
     /// The number of the oldest burst that is kept.

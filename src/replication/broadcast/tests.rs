@@ -61,7 +61,7 @@ impl Pair {
     }
 
     fn publish(&mut self, payload: &Bytes) {
-        let burst = (self.outbox).add(self.now, numbered(self.outbox.next, payload));
+        let burst = (self.outbox).add(self.now, numbered(self.outbox.next_number(), payload));
         self.under_way.push_back(BroadcastMessage::Burst(burst));
     }
 
@@ -106,13 +106,13 @@ impl Pair {
             self.pass(PROBE_INTERVAL);
         }
         assert_eq!(self.outbox.poll_timeout(), None);
-        assert_eq!((self.outbox.kept.len(), self.outbox.kept_bytes), (0, 0));
+        assert_eq!(self.outbox.kept_bytes(), 0);
     }
 
     /// Publishes 200 messages on a network that loses, repeats and reorders.
     fn after_faults(seed: u64, payload: &Bytes) -> Self {
         let (mut pair, mut rng) = (Self::new(), SmallRng::seed_from_u64(seed));
-        while pair.outbox.next < 200 {
+        while pair.outbox.next_number() < 200 {
             let at = rng.random_range(0..3.min(pair.under_way.len()).max(1));
             match (rng.random_range(0..20), pair.under_way.get(at).cloned()) {
                 (0..4, _) | (_, None) => pair.publish(payload),
@@ -188,7 +188,7 @@ fn a_flood_is_confirmed_without_a_wait_for_the_interval() {
         while let Some(message) = pair.under_way.pop_front() {
             pair.receive(message);
         }
-        assert!(pair.outbox.kept_bytes < PROBE_BYTES);
+        assert!(pair.outbox.kept_bytes() < PROBE_BYTES);
     }
 }
 
