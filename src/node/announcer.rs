@@ -100,7 +100,7 @@ impl Announcer {
         writes
     }
 
-    /// Whether there is no other node to publish to, now or later.
+    /// Whether the cluster has no other node, not even one that is away.
     pub fn is_alone(&self) -> bool {
         let view = self.copies.view();
         view.members.is_empty() && view.reachable.is_empty()
@@ -118,26 +118,29 @@ impl Announcer {
         survey: Option<u64>,
         effects: &mut Vec<Effect>,
     ) {
-        let (view, call) = (self.copies.view(), &mut Call::new(now, effects));
+        let call = &mut Call::new(now, effects);
         if self.is_alone() {
             return self.deliver_unnumbered(call, messages);
         }
-        // With this node, so many members are a majority. A node that has just woken is about to get its links back.
-        let (leases, others) = (self.copies.leases(), view.members.len().div_ceil(2));
-        let may_have_missed = leases.was_held_up(now.mono)
-            && (view.reachable.len() >= others || leases.is_waking_at(now.mono))
-            && !self.copies.breaks(InjectedFault::DeliverOwnAtOnce);
+        let acknowledgements = is_heard_here.then(|| self.acknowledgements_needed(now.mono));
         let new = NewBurst {
             messages,
-            acknowledgements: if is_heard_here && may_have_missed {
-                others
-            } else {
-                0
-            },
+            acknowledgements: acknowledgements.unwrap_or_default(),
             preceding: self.take_unannounced(),
             ..NewBurst::default()
         };
         self.broadcast(call, new, survey);
+    }
+
+    /// How many members must acknowledge a burst of this node before its own subscribers get it. After a stall,
+    /// these members and this node are a majority. A node that is cut off waits for nobody.
+    fn acknowledgements_needed(&self, now: Instant) -> usize {
+        let (view, leases) = (self.copies.view(), self.copies.leases());
+        let needed = view.members.len().div_ceil(2);
+        // A node that has just woken is about to get its links back.
+        let can_get_them = view.reachable.len() >= needed || leases.is_waking_at(now);
+        let waits = leases.was_held_up(now) && !self.copies.breaks(InjectedFault::DeliverOwnAtOnce);
+        if waits && can_get_them { needed } else { 0 }
     }
 
     /// Adds the causes to a burst of this node, and sends the burst.
@@ -249,7 +252,7 @@ impl Announcer {
         }
     }
 
-    /// Runs `work`, and has the bursts delivered and acknowledged that it leaves due.
+    /// Runs `work`, and adds the effects for the bursts that are then ready, and for an acknowledgement that is due.
     fn with_inboxes<T>(&self, call: &mut Call<'_>, work: impl FnOnce(&mut Inboxes) -> T) -> T {
         let inboxes = &mut *self.inboxes.lock();
         let (before, owed) = (inboxes.ready_count(), inboxes.owes_acknowledgement());
