@@ -232,8 +232,7 @@ impl Announcer {
             }
             BroadcastMessage::Burst(burst) => self.with_inboxes(call, |of| accept(of, burst)),
             BroadcastMessage::Counted { burst, survey } => self.with_inboxes(call, |of| {
-                of.count(from, survey, Arc::clone(burst.messages()));
-                accept(of, burst);
+                of.accept_counted(now, burst, survey, was_held_up)
             }),
             BroadcastMessage::Recount { messages, survey } => {
                 self.with_inboxes(call, |of| of.count(from, survey, messages))

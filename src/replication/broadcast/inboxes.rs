@@ -9,6 +9,7 @@
 //! bursts too (R110).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::iter::from_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,9 @@ use netdb_core::clock::NodeId;
 use netdb_core::machine::Instant;
 
 use super::relays::Relays;
-use super::{Burst, BurstMessages, KEPT_BYTES_MAX, MessageCause, Probe, Publisher, Receipt};
+use super::{
+    Burst, BurstMessages, KEPT_BYTES_MAX, MessageCause, Probe, Publisher, Receipt, bytes_of,
+};
 
 /// How long late bursts wait for their causes, which may never come. After a split the links come back one
 /// by one, up to three seconds apart.
@@ -24,6 +27,10 @@ pub(super) const HELD_FOR: Duration = Duration::from_secs(4);
 
 /// Most memory of the bursts that wait for their causes: all that four senders can have kept.
 const HELD_BYTES_MAX: usize = 4 * KEPT_BYTES_MAX;
+
+/// Most memory of the counts that wait for the bursts of one publisher: those of a burst from each of 128 clients.
+/// Further counts are answered at once.
+const POSTPONED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// The capacity that the queue of ready bursts keeps: the short bursts of a full frame.
 const ROOM_KEPT: usize = 1_024;
@@ -83,9 +90,24 @@ struct Inbox {
     named: u64,
     /// The bursts just below `expected` that are not ready, each with the time of its arrival.
     held: VecDeque<(Arc<Burst>, Instant)>,
+    /// How many bursts the publisher is known to have sent.
+    sent: u64,
+    /// The counts that wait, each until `expected` has reached its number, and their memory.
+    postponed: VecDeque<(u64, ReadyBurst)>,
+    postponed_bytes: usize,
 }
 
 impl Inbox {
+    /// Takes the postponed counts whose bursts have come, or will never come.
+    fn take_counts(&mut self) -> Vec<ReadyBurst> {
+        let is_due = |(needed, _): &mut (u64, ReadyBurst)| *needed <= self.expected;
+        let due = Vec::from_iter(from_fn(|| Some(self.postponed.pop_front_if(is_due)?.1)));
+        if self.postponed.is_empty() {
+            self.postponed_bytes = 0;
+        }
+        due
+    }
+
     /// How many bursts are ready, or will never come.
     fn passed(&self) -> u64 {
         self.expected - self.held.len() as u64
@@ -154,6 +176,8 @@ impl Inboxes {
             return false;
         }
         inbox.expected = inbox.expected.saturating_add(1);
+        let counts = inbox.take_counts();
+        self.ready.extend(counts);
         if burst.publisher.node != self.me {
             self.owes_acknowledgement |= burst.acknowledgements > 0;
             self.relays.keep(now, &burst);
@@ -209,19 +233,47 @@ impl Inboxes {
         }
     }
 
-    /// Has the subscribers of a sender's messages counted, even if the messages themselves must wait.
+    /// Like [`accept`](Self::accept), and has the subscribers of the burst counted for a survey.
+    pub fn accept_counted(
+        &mut self,
+        now: Instant,
+        burst: Arc<Burst>,
+        survey: u64,
+        was_held_up: bool,
+    ) {
+        let inbox = self.of(now, burst.publisher);
+        inbox.sent = inbox.sent.max(burst.number.saturating_add(1));
+        self.count(burst.publisher.node, survey, Arc::clone(&burst.messages));
+        self.accept(now, burst, was_held_up);
+    }
+
+    /// Has the subscribers of a sender's messages counted, when all bursts have come that the sender is known to have
+    /// sent. The answer ends a `PUBLISH`, and the client's next message must not arrive before these bursts.
     pub fn count(&mut self, sender: NodeId, survey: u64, messages: BurstMessages) {
-        self.ready.push_back(ReadyBurst::Count {
+        let bytes = bytes_of(&messages);
+        let count = ReadyBurst::Count {
             sender,
             survey,
             messages,
-        });
+        };
+        let publisher = self.processes_of(sender).next_back();
+        match publisher.and_then(|publisher| self.inboxes.get_mut(&publisher)) {
+            Some(inbox)
+                if inbox.expected < inbox.sent && inbox.postponed_bytes < POSTPONED_BYTES_MAX =>
+            {
+                inbox.postponed_bytes += bytes;
+                inbox.postponed.push_back((inbox.sent, count));
+            }
+            _ => self.ready.push_back(count),
+        }
     }
 
     /// Answers a probe, and skips the bursts that the sender cannot repeat.
     pub fn answer(&mut self, now: Instant, node: NodeId, probe: &Probe) -> Receipt {
         let generation = probe.generation;
         let publisher = Publisher { node, generation };
+        let inbox = self.of(now, publisher);
+        inbox.sent = inbox.sent.max(probe.next);
         let expected = self.skip_to(now, publisher, probe.first, probe.dropped_age);
         Receipt {
             generation,
@@ -245,7 +297,10 @@ impl Inboxes {
             let sender = publisher.node;
             self.release_all_of(now, publisher);
             (self.ready).extend(lost_age.map(|age| ReadyBurst::Gap { sender, age }));
-            self.of(now, publisher).expected = first;
+            let inbox = self.of(now, publisher);
+            inbox.expected = first;
+            let counts = inbox.take_counts();
+            self.ready.extend(counts);
             self.release_due(now);
         }
         expected.max(first)

@@ -336,6 +336,32 @@ fn a_relay_that_skips_bursts_is_a_gap_unless_the_publisher_is_unknown() {
     }
 }
 
+/// The stream that had the first burst is replaced. The second burst and both questions take the new stream.
+#[test]
+fn a_count_is_not_answered_before_its_burst_has_come() {
+    let mut pair = Pair::new();
+    let [lost, next] =
+        [0, 1].map(|number| pair.outbox.add(pair.now, numbered(number, &Bytes::new())));
+    assert!(pair.outbox.note_relinked(MEMBER));
+    pair.transmit();
+    let probe = pair.under_way.pop_front().unwrap();
+    pair.receive(probe);
+    let (now, inboxes) = (pair.now, &mut pair.inboxes);
+    inboxes.count(SENDER, 1, Arc::clone(lost.messages()));
+    inboxes.accept_counted(now, Arc::clone(&next), 2, false);
+    assert_eq!(inboxes.ready_count(), 0);
+    inboxes.accept(now, lost, false);
+    inboxes.accept(now, next, false);
+    let surveys = inboxes
+        .take_ready(usize::MAX)
+        .into_iter()
+        .map(|ready| match ready {
+            ReadyBurst::Count { survey, .. } => Some(survey),
+            _ => None,
+        });
+    assert_eq!(Vec::from_iter(surveys), [None, Some(1), Some(2), None]);
+}
+
 #[test]
 fn the_loss_of_an_empty_burst_is_no_gap() {
     let mut pair = Pair::new();
